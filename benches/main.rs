@@ -32,6 +32,7 @@ mod patroni;
 mod pgserver;
 #[path = "../tests/support/phrases.rs"]
 mod phrases;
+mod psql;
 mod reactions;
 mod readers;
 #[path = "../tests/support/recordings.rs"]
@@ -53,7 +54,7 @@ use std::process::ExitCode;
 
 type Run = fn() -> ExitCode;
 
-const BENCHES: [(&str, Run); 21] = [
+const BENCHES: [(&str, Run); 22] = [
     ("bring_up", bring_up::run),
     ("check", check::run),
     ("diff", diff::run),
@@ -62,6 +63,7 @@ const BENCHES: [(&str, Run); 21] = [
     ("frame", frame::run),
     ("grade", grade::run),
     ("patroni", patroni::run),
+    ("psql", psql::run),
     ("reactions", reactions::run),
     ("readers", readers::run),
     ("relay", relay::run),

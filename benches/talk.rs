@@ -4,30 +4,25 @@
 //! lab's messages that are repeated for that long.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
-use std::sync::{Arc, Condvar, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use pty_process::Size;
-use pty_process::blocking::{Command, open};
+use pty_process::blocking::Command;
 use replab::app::text_screens::TextScreens;
 use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::lessons::script::Script;
-use replab_model::{Lab, Stamp, lock_ignoring_poison, update};
+use replab_model::{Lab, Stamp, update};
 use replab_ui::{ColourMode, Shade, View};
 
+use crate::common::terminal::{FRAME_MS, SIZE, Terminal, think};
 use crate::common::{Bench, Goal, Run, Spread, ms, processes, program};
 use crate::phrases;
 
 const ROUNDS: usize = 30;
 const HOUR_US: u64 = 3_600_000_000;
 const TEXTS: usize = 60;
-const SIZE: (u16, u16) = (120, 30);
 const SAVE_MS: f64 = 300.0;
-/// The shortest time between two frames.
-const FRAME_MS: f64 = 33.0;
 
 pub fn run() -> ExitCode {
     crate::common::run("talk", talk, async || {})
@@ -63,65 +58,31 @@ fn report_slowest(bench: &mut Bench, case: &str, values: &[f64], limit_ms: f64) 
 fn in_terminal(bench: &mut Bench, dir: &Path) -> Run<()> {
     let file = dir.join("talk.toml");
     fs::write(&file, talk_file("first"))?;
-    let (pty, pts) = open().map_err(|why| why.to_string())?;
-    pty.resize(Size::new(SIZE.1, SIZE.0)).map_err(|why| why.to_string())?;
     let command = Command::new(program()?)
         .args(["play", "--runtime", "process", "--from", "2"])
         .arg(&file)
-        .env("TERM", "xterm-256color")
         .env("XDG_CACHE_HOME", dir.join("cache"))
         .env("XDG_STATE_HOME", dir.join("state"));
-    let mut lab = command.spawn(pts).map_err(|why| why.to_string())?;
-
-    let pty = Arc::new(pty);
-    let screen = Arc::new((Mutex::new(vt100::Parser::new(SIZE.1, SIZE.0, 0)), Condvar::new()));
-    let (output, written) = (Arc::clone(&pty), Arc::clone(&screen));
-    std::thread::spawn(move || {
-        let mut bytes = [0; 16_384];
-        while let Ok(count @ 1..) = (&*output).read(&mut bytes) {
-            lock_ignoring_poison(&written.0).process(&bytes[..count]);
-            written.1.notify_all();
-        }
-    });
-    let until = |text: &str| -> Run<()> {
-        let is_missing = |parser: &mut vt100::Parser| !parser.screen().contents().contains(text);
-        let waited = screen
-            .1
-            .wait_timeout_while(lock_ignoring_poison(&screen.0), Duration::from_mins(1), is_missing);
-        match waited {
-            Ok((_, wait)) if !wait.timed_out() => Ok(()),
-            _ => Err(format!("the screen never showed {text}").into()),
-        }
-    };
+    let lab = Terminal::start(command)?;
 
     let mut saves = Vec::new();
     let mut backs = Vec::new();
-    let mut measure = || -> Run<()> {
-        until(phrases::SPACE_CONTINUES)?;
-        for round in 0..bench.rounds(ROUNDS) {
-            // A person doesn't act in step with the frames.
-            let think = || std::thread::sleep(Duration::from_millis(fastrand::u64(100..350)));
-            think();
-            let began = Instant::now();
-            fs::write(&file, talk_file(&format!("version {round}.")))?;
-            until(&format!("Slide 2 version {round}."))?;
-            saves.push(ms(began));
+    lab.until_text(phrases::SPACE_CONTINUES)?;
+    for round in 0..bench.rounds(ROUNDS) {
+        think();
+        let began = Instant::now();
+        fs::write(&file, talk_file(&format!("version {round}.")))?;
+        lab.until_text(&format!("Slide 2 version {round}."))?;
+        saves.push(ms(began));
 
-            think();
-            let began = Instant::now();
-            (&*pty).write_all(b"\x1b[5~")?;
-            until("Slide 1 ")?;
-            backs.push(ms(began));
-            (&*pty).write_all(b"\x1b[6~")?;
-            until("Slide 2 ")?;
-        }
-        Ok(())
-    };
-    let measured = measure();
-    let pid = rustix::process::Pid::from_child(&lab);
-    _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
-    lab.wait()?;
-    measured?;
+        think();
+        let began = Instant::now();
+        lab.send("\x1b[5~")?;
+        lab.until_text("Slide 1 ")?;
+        backs.push(ms(began));
+        lab.send("\x1b[6~")?;
+        lab.until_text("Slide 2 ")?;
+    }
 
     report_slowest(bench, "terminal: saving", &saves, SAVE_MS);
     // A key that comes right after a frame waits for the next one, so only missing that one counts as slow.

@@ -127,7 +127,7 @@ async fn ours(lab: &Lab, p: &TestServer, clients: u32, level: &str, first_client
     let writers = Writers::spawn(lab.passwords.writer.clone(), first_client, events)?;
     let payload_bytes = PAYLOAD_BYTES;
     let target = Some(p.address);
-    let level = level.parse().map_err(|()| "no commit level")?;
+    let level = Some(level.parse().map_err(|()| "no commit level")?);
     writers.set_plan(WriterConfig {
         target,
         clients,

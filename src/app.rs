@@ -534,11 +534,11 @@ impl Launch<'_> {
             }
 
             if mode.headless {
-                let code = headless::run_lab_to_end(session, mode, &mut shutdown).await?;
+                let code = Box::pin(headless::run_lab_to_end(session, mode, &mut shutdown)).await?;
                 return Ok((code, NextScreen::Nothing));
             }
 
-            run_lab_on_screen(common, session, mode, notice, file, &mut shutdown).await
+            Box::pin(run_lab_on_screen(common, session, mode, notice, file, &mut shutdown)).await
         };
 
         print::with_queued_output(

@@ -22,6 +22,7 @@ pub mod long;
 pub mod processes;
 pub mod session;
 pub mod sidecar;
+pub mod terminal;
 
 /// An error that aborts a benchmark.
 pub type BenchError = Box<dyn std::error::Error + Send + Sync>;

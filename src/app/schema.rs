@@ -353,6 +353,7 @@ impl<'a> Target<'a> {
                 .map(|(name, value)| (name.into(), value.into()))
                 .into(),
             terminal: None,
+            pane: None,
         };
         let mut shell = open_shell(Some(self.lab), request)
             .await

@@ -32,8 +32,8 @@ use crate::app::cmd::{eject, run, testdb};
 use crate::app::examiner::{LabHandle, shop};
 use crate::app::print;
 use crate::app::recorder::Recorder;
-use crate::app::share::Classroom;
-use crate::app::socket::{CommandSocket, PendingRequest, Reply, SocketAction, open_requested_shell};
+use crate::app::share::{Classroom, seat};
+use crate::app::socket::{CommandSocket, PendingRequest, Reply, SocketAction, consent, open_requested_shell};
 use crate::app::text_screens::TextScreens;
 
 /// Capacity of the message queue; senders wait when it is full.
@@ -108,6 +108,8 @@ pub struct LabSession {
     socket: Option<CommandSocket>,
     /// Requests for the servers' addresses or for a shell that arrived during startup.
     pending_env_requests: Vec<PendingRequest>,
+    /// Whether shells may run even in a stranger's lesson: the user has agreed, or this is a seat of a hosted class.
+    pub has_shell_consent: bool,
     /// The screen; None without one.
     pub projector: Option<Projector>,
     /// Viewers in browsers, and the teacher's list.
@@ -145,6 +147,8 @@ impl LabSession {
         let (routings, routed) = mpsc::unbounded_channel();
         tokio::spawn(route_application_endpoints(Arc::clone(&context), routed));
 
+        let lab_passwords = context.secrets().map(|secret| secret.reveal().to_owned());
+        let passwords = PasswordMask::with_lab_passwords(lab_passwords.into());
         let mut session = Self {
             lab: Lab::default(),
             text_screens: TextScreens::default(),
@@ -162,10 +166,11 @@ impl LabSession {
             detector: None,
             probe_intervals_ms: BTreeMap::new(),
             recorder,
-            passwords: PasswordMask::default(),
+            passwords,
             targets: None,
             socket: None,
             pending_env_requests: Vec::new(),
+            has_shell_consent: seat::login().is_some(),
             projector: None,
             classroom: Classroom::default(),
             states: watch::Sender::default(),
@@ -213,6 +218,12 @@ impl LabSession {
     /// Whether something besides the screen depends on timely samples: a failure detector, an examiner or viewers.
     pub fn has_other_observers(&self) -> bool {
         self.detector.is_some() || !self.states.is_closed() || self.classroom.is_sharing()
+    }
+
+    /// Whether the user has to agree before a shell may run.
+    pub fn needs_shell_consent(&self) -> bool {
+        let is_untrusted = |lesson: &Script| lesson.limits_learner_sql && !lesson.has_consent;
+        !self.has_shell_consent && self.lab.shared.lesson().is_some_and(is_untrusted)
     }
 
     /// The time since the lab started.
@@ -544,8 +555,16 @@ impl LabSession {
     }
 
     fn serve_socket_request(&mut self, request: PendingRequest) {
+        if request.action.runs_shell() && self.needs_shell_consent() {
+            return request.answer(Reply::failed(consent::refusal()));
+        }
+
         let Some(socket) = &mut self.socket else { return };
         match request.action.clone() {
+            SocketAction::AllowShell => {
+                self.has_shell_consent = true;
+                request.answer(Reply::empty_success());
+            }
             SocketAction::Command(command) => {
                 let number = socket.register_pending_command(command.clone(), request, &self.lab.shared);
                 _ = self.submit(command, CommandOrigin::External(number));

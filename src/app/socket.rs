@@ -3,6 +3,7 @@
 //! valid ones become messages like any other.
 
 mod address;
+pub(super) mod consent;
 mod directory;
 mod shell;
 
@@ -27,6 +28,7 @@ use replab_model::{Lab, Model, OpId, Shared, Stamp};
 use replab_runtime::{Shell, ShellOutput, owner};
 use replab_ui::class::notes::Notes;
 use replab_ui::input::keys::{self, KeyInput};
+use replab_ui::panels::terminal::Program;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -77,7 +79,7 @@ pub(super) enum RequestBody {
     Notes,
     /// Presses a key at the lab's screen, named as in docs/reference/keys.md.
     Press(String),
-    /// Pastes text into the window that is open on the lab's screen.
+    /// Pastes text into the window or the psql that is open on the lab's screen.
     Paste(String),
     /// A shell on a node. After a successful [`SocketResponse::Done`] its streams follow.
     Shell(ShellRequest),
@@ -183,8 +185,21 @@ pub(super) enum SocketAction {
     Press(KeyInput),
     /// Lets browsers see the lab at this address.
     Share(String),
+    /// Lets shells run in a stranger's lesson.
+    AllowShell,
     /// Opens a shell, and hands it to the task that serves the client.
     Shell(ShellRequest, mpsc::Sender<Shell>),
+}
+
+impl SocketAction {
+    /// Whether it runs a program that could log in as a superuser. The psql of `i` never does in a stranger's lesson.
+    pub(super) fn runs_shell(&self) -> bool {
+        match self {
+            Self::Command(command) => command.shell_script().is_some(),
+            Self::Shell(request, _) => request.pane != Some(Program::Psql),
+            _ => false,
+        }
+    }
 }
 
 impl FromStr for SocketAction {
@@ -193,6 +208,9 @@ impl FromStr for SocketAction {
     fn from_str(text: &str) -> Result<Self, String> {
         if text.trim() == "env" {
             return Ok(Self::Env);
+        }
+        if text.trim() == consent::ALLOW_SHELL {
+            return Ok(Self::AllowShell);
         }
         if text.trim() == STATUS {
             return Ok(Self::Status);
@@ -394,8 +412,8 @@ fn build_command_reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
         .find_map(|id| lab.shared.finished_ops.get(id).cloned().flatten());
     let sql_error = answers
         .iter()
-        .find_map(|answer| answer.error.as_ref())
-        .map(|(state, text)| format!("SQLSTATE {state}: {text}"));
+        .find_map(|answer| Some((answer.error.as_ref()?, answer.error_suffix())))
+        .map(|((state, text), details)| format!("SQLSTATE {state}: {text}{details}"));
     let error = op_error
         .or(sql_error)
         .or_else(|| lab.iter().find_map(|group| verification_error(group, &waiting.command)));

@@ -43,9 +43,9 @@ use crate::cli::GlobalOptions;
 mod background;
 mod idle;
 pub(super) mod inputs;
+mod pane_keys;
+mod programs;
 pub(super) mod screen;
-mod shell_keys;
-mod shells;
 pub(super) mod suspend;
 pub(super) mod tty;
 
@@ -202,7 +202,7 @@ pub(super) async fn show_lab_until_quit(
         let overlay = live.screen.view.overlay_name();
         let can_reload = live.session.lab.shared.lesson().is_some_and(Script::accepts_revision);
         let input = match live.session.sync_overlay_take_remote_key(overlay) {
-            Some(input) => input,
+            Some(input) => live.screen.route_remote_input(input),
             None => tokio::select! {
                 is_notable = live.session.handle_next_messages() => {
                     if is_notable {
@@ -330,7 +330,9 @@ impl LiveScreen<'_> {
             .as_ref()
             .and_then(Recorder::hand_in_error)
             .map(str::to_owned);
+        view.terminals.needs_consent = self.session.needs_shell_consent();
         view.sync_with_sandbox(&self.session.lab);
+        self.screen.programs.start_requested(&self.session.lab, view);
         self.advance_playback();
         self.screen.draw_lab(&shown_lab(self.session, self.past.as_ref()))
     }
@@ -357,15 +359,19 @@ impl LiveScreen<'_> {
             Some(Intent::Past) => self.apply_playback_control(None),
             Some(Intent::Seek(control)) => self.apply_playback_control(Some(control)),
             Some(Intent::Share(address)) => self.share_or_prompt_for_address(&address),
-            Some(Intent::Shell(node)) => {
-                self.screen
-                    .shells
-                    .enter(&self.session.context.id, node, &self.session.lab, &mut self.screen.view);
+            Some(Intent::AllowShell(command)) => {
+                self.session.has_shell_consent = true;
+                if let Some(command) = command {
+                    _ = self.session.submit(command, CommandOrigin::User);
+                }
             }
             Some(Intent::Stuck) => self.session.classroom.toggle_stuck_flag(),
             Some(Intent::Quit(quit_mode)) => return Ok(Some(quit_mode)),
             _ => {}
         }
+        self.screen
+            .programs
+            .start_requested(&self.session.lab, &mut self.screen.view);
         Ok(None)
     }
 

@@ -42,10 +42,10 @@ const SECTIONS: [(&str, &[(&str, OptionSets)]); 5] = [
         "Experiment",
         &[
             ("up", LAB),
-            ("do", &[OUTPUT, &["read-only"]]),
+            ("do", &[CONSENT, OUTPUT, &["read-only"]]),
             ("status", &[OUTPUT]),
             ("psql", &[]),
-            ("shell", &[&["read-only"]]),
+            ("shell", &[CONSENT, &["read-only"]]),
             ("chaos", &[SELECT, START, OUTPUT, SESSION]),
             ("price", &[SELECT, START, OUTPUT, SESSION]),
             ("eject", &[&["image", "postgres", "set"]]),

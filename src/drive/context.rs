@@ -32,6 +32,8 @@ use crate::link::Network;
 use crate::patroni::Patroni;
 use crate::repair_check::SharedBaseline;
 use crate::running_actions::RunningActions;
+use crate::server_clock::ServerClock;
+use crate::shell::psql::PsqlRoutes;
 use crate::stream_errors::StreamErrors;
 use crate::subscriptions::Subscriptions;
 use crate::trace::TraceGeneration;
@@ -69,6 +71,8 @@ pub struct Context {
     pub(super) clients: Clients,
     pub(super) subscriptions: Subscriptions,
     pub(super) consoles: Mutex<Consoles>,
+    pub(super) psql_routes: PsqlRoutes,
+    pub(super) server_clock: ServerClock,
     /// The connections of each `watch` after its first reading, until the model continues it.
     pub(super) new_watches: Mutex<BTreeMap<OpId, Readers>>,
     /// The time of the model's last request to read the watched query at once.
@@ -116,6 +120,8 @@ impl Context {
             clients: Clients::default(),
             subscriptions: Subscriptions::default(),
             consoles: Mutex::default(),
+            psql_routes: PsqlRoutes::default(),
+            server_clock: ServerClock::default(),
             new_watches: Mutex::default(),
             watch_requests: tokio::sync::watch::Sender::default(),
             comparison: Mutex::default(),

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use replab_model::NodeName;
 use replab_model::cluster::messages::Msg;
+use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::lessons::script::{GoalQuery, QueryRun};
 use replab_pg::console::{Privileges, QueryLimits};
 use replab_pg::sql;
 use tokio::time::timeout;
 
-use crate::lab::consoles::to_sql_result;
 use crate::shell::{last_lines, run_line};
 use crate::{Context, Failure, Result};
 
@@ -74,7 +74,7 @@ async fn select_value(lab: &Context, node: &NodeName, query: &str, privileges: P
     let response = response.map_err(|_| Failure::Other(format!("{node} isn't responding")))?;
 
     let is_unfinished = response.unfinished;
-    let result = to_sql_result(response);
+    let result = SqlResult::from(response);
 
     match (result.error, result.rows.first().map(Vec::as_slice)) {
         (Some((_, message)), _) => Err(Failure::Other(message)),

@@ -50,7 +50,7 @@ async fn ask_node(lab: Arc<Context>, id: WriteId, node: NodeName) {
     let mut reported = None;
     loop {
         if session.is_none() {
-            session = watch::log_in(&lab, &node, LOGIN_TIMEOUT).await;
+            session = watch::log_in(&lab, &node, None, LOGIN_TIMEOUT).await;
         }
 
         let is_found = has_row(&mut session, &query).await;

@@ -103,10 +103,10 @@ impl Session {
         match answer.results() {
             Ok(mut results) => Ok(Ok(results.pop().unwrap_or_default())),
             Err(Some(error)) if is_timeout(&error) => Ok(Err(ServerError {
-                message: error.message + &waited,
-                ..error
+                message: format!("{}{waited}", error.message),
+                ..*error
             })),
-            Err(Some(error)) => Ok(Err(error)),
+            Err(Some(error)) => Ok(Err(*error)),
             Err(None) => {
                 let why = lost.unwrap_or_else(|| format!("the statement did not finish within {} s", time.as_secs()));
                 Err(Failure::Other(format!("{node}: {why}{waited}")))

@@ -1,6 +1,8 @@
 //! Shells on nodes: their links to the other nodes, their passwords, their banner, and the command `shell`.
 
 pub(crate) mod activity;
+pub(crate) mod locks;
+pub(crate) mod psql;
 
 use std::time::Duration;
 

@@ -7,9 +7,10 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use replab_model::cluster::messages::{Msg, OpOutput};
-use replab_model::cluster::nodes::watch::{RowSet, WatchAnswer};
+use replab_model::cluster::nodes::watch::{RowSet, WatchAnswer, WatchedQuery};
 use replab_model::{NodeName, OpId, Stamp, lock_ignoring_poison};
 use replab_pg::overload;
+use replab_pg::sql;
 use replab_pg::watch::{WATCH_TIMEOUT, WatchSession};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -48,14 +49,15 @@ struct Reading {
 }
 
 async fn read(lab: Arc<Context>, node: NodeName, mut session: Option<WatchSession>, query: String) -> Reading {
+    let query = WatchedQuery::parse(&query);
     if session.is_none() {
-        session = log_in(&lab, &node, LOGIN_TIMEOUT).await;
+        session = log_in(&lab, &node, query.database.as_deref(), LOGIN_TIMEOUT).await;
     }
 
     let began = Instant::now();
     let mut outcome = Err(None);
     if let Some(mut open) = session.take()
-        && let Ok(Ok(answer)) = timeout(WATCH_TIMEOUT + GRACE, open.read(&query)).await
+        && let Ok(Ok(answer)) = timeout(WATCH_TIMEOUT + GRACE, open.read(query.text)).await
     {
         session = Some(open);
         outcome = answer.map_err(|error| Some(format!("{} (SQLSTATE {})", error.message, error.code)));
@@ -140,13 +142,18 @@ impl Reader {
 
 /// Opens a session on a node, if it can. The samples report why a server accepts no connection, so the reason is
 /// dropped here.
-pub(super) async fn log_in(lab: &Context, node: &NodeName, limit: Duration) -> Option<WatchSession> {
+pub(super) async fn log_in(
+    lab: &Context,
+    node: &NodeName,
+    database: Option<&str>,
+    limit: Duration,
+) -> Option<WatchSession> {
     let control = lab.control_connection(node).ok()?;
-    if control.lacks_lab_database().await {
+    if database.is_none() && control.lacks_lab_database().await {
         return None;
     }
 
-    let opened = timeout(limit, WatchSession::open(control.address(), &lab.passwords.lesson)).await;
+    let opened = timeout(limit, WatchSession::open(control.address(), &lab.passwords, database)).await;
     opened.ok()?.ok()
 }
 
@@ -190,8 +197,12 @@ async fn read_round(lab: &Arc<Context>, readers: &mut Readers, query: &str) -> V
 
 /// The first reading of every node. It fails if the query fails on every server that answers.
 pub(super) async fn read_all_nodes(op: &Operation, query: &str) -> ActionResult {
+    let role = match WatchedQuery::parse(query).database {
+        Some(_) => sql::CONTROL_ROLE,
+        None => sql::LESSON_ROLE,
+    };
     op.steps
-        .record_note(format!("every node, repeatedly, read-only as replab_lesson: {query}"));
+        .record_note(format!("every node, repeatedly, read-only as {role}: {query}"));
 
     let mut readers = Readers::new();
     let answers = read_round(&op.lab, &mut readers, query).await;

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::iter::once;
 
+use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::condition::Metric;
 use replab_model::lessons::script::{Drill, Script, StepKind};
@@ -142,7 +143,12 @@ impl LessonEdition {
     /// Whether the hand-in was played with this lesson's cluster and writer.
     pub(crate) fn has_cluster_of(&self, played: &ReplayedHandIn) -> bool {
         let [ours, theirs] = [&self.scenario.topology, &played.topology].map(with_hidden_passwords);
-        ours == theirs && self.scenario.writer == played.writer
+        // A hand-in may spell out the level that its lesson leaves to the server.
+        let with_level = |plan: &WriterPlan| WriterPlan {
+            level: Some(plan.level.unwrap_or_default()),
+            ..plan.clone()
+        };
+        ours == theirs && with_level(&self.scenario.writer) == with_level(&played.writer)
     }
 
     /// Whether the hand-in was played with this lesson's cluster and steps.

@@ -21,6 +21,7 @@ mod follow;
 mod log_lines;
 mod observations;
 mod outcomes;
+mod psql;
 mod routing;
 
 /// The operations that a command has started, or why it is refused. One that is done at once has none.
@@ -86,6 +87,7 @@ fn dispatch(lab: &mut Lab, msg: Msg, submitted: &mut Option<Submitted>) -> Vec<E
             lab.shared.record_other_writer();
             playing::on_shell_opened(lab)
         }
+        Msg::Psql(connection, event) => psql::on_event(lab, connection, event),
         Msg::ShellTyping => playing::on_shell_typing(lab),
         Msg::ShellActivity(busy_shell) => {
             lab.shared.other_writers.has_open_shell = busy_shell.is_some();
@@ -114,6 +116,7 @@ fn dispatch(lab: &mut Lab, msg: Msg, submitted: &mut Option<Submitted>) -> Vec<E
         }
         msg @ (Msg::Observed(_)
         | Msg::Tried(_)
+        | Msg::CommitLevel(_)
         | Msg::Wrote(_)
         | Msg::Marked(_)
         | Msg::Pulse(_)
@@ -241,12 +244,8 @@ fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> (Submit
         }
     };
 
-    let now = lab.shared.now;
-    if is_from_learner && let Some(script) = lab.shared.lesson_mut() {
-        script.record_command(now, &command, answer.is_err());
-        if answer.is_ok() && !command.is_why() && !script.experiments().is_empty() {
-            script.goal.test.request(now);
-        }
+    if is_from_learner {
+        playing::record_learners_command(lab, &command, answer.is_err());
     }
     if let CommandOrigin::External(number) = origin {
         effects.push(Effect::Answer(number, answer.clone()));
@@ -276,6 +275,10 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
             model.group.incidents.record_answers(model.shared.now, &answers, target);
             write_results::on_acks(model, &answers)
         }
+        Msg::CommitLevel(level) => {
+            model.writer.acked_level = Some(level);
+            Vec::new()
+        }
         Msg::Marked(id) => marked_write::on_sent(model, id),
         Msg::Pulse(pulse) => write_results::record_writer_metrics(model, pulse),
         Msg::Reads(pulse) => {
@@ -285,6 +288,12 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         Msg::Phase(node, text) => observations::record_operation_phase(model, node.as_ref(), text),
         Msg::Reached(id, Milestone::Counted(only)) => {
             member::report_stranded_rows(model, id, &only);
+            Vec::new()
+        }
+        Msg::Reached(id, Milestone::Sending(pid)) => {
+            if let Some(statement) = model.shared.statement_mut(id) {
+                statement.pid = Some(pid);
+            }
             Vec::new()
         }
         Msg::Reached(id, Milestone::Executed(execution)) => {
@@ -344,6 +353,7 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         | Msg::WatchRead(..)
         | Msg::Queried(..)
         | Msg::Slept(_)
+        | Msg::Psql(..)
         | Msg::ShellOpened
         | Msg::ShellActivity(_)
         | Msg::ShellTyping

@@ -9,8 +9,10 @@
 
 use replab_model::cluster::work::ledger::Ack;
 use replab_model::escape_control_chars;
+use replab_model::vocabulary::terms::CommitLevel;
 
 use crate::control::ServerError;
+use crate::wire::row_values;
 
 /// The routine that says that a commit no longer waits for a standby (syncrep.c). The message is translated, this name
 /// isn't.
@@ -31,6 +33,8 @@ pub struct Frame<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteOutcome {
     pub ack: Ack,
+    /// The `synchronous_commit` of an acknowledged write, which its statement has returned.
+    pub level: Option<CommitLevel>,
     /// The server's error, or its last warning.
     pub diagnostic: Option<Box<ServerError>>,
 }
@@ -39,6 +43,7 @@ pub struct WriteOutcome {
 #[derive(Debug, Default)]
 pub struct Classifier {
     inserted: bool,
+    level: Option<CommitLevel>,
     cancelled: bool,
     error: bool,
     diagnostic: Option<Box<ServerError>>,
@@ -48,6 +53,7 @@ impl Classifier {
     /// Consumes the next message. Returns the outcome once it is decided; later messages can't change it.
     pub fn feed(&mut self, frame: Frame<'_>) -> Option<WriteOutcome> {
         match frame.tag {
+            b'D' => self.level = parse_level(frame.body),
             b'C' => self.inserted = frame.body == EXPECTED_TAG,
             b'N' => {
                 let notice = parse_error_fields(frame.body);
@@ -88,11 +94,18 @@ impl Classifier {
     }
 
     fn take_outcome(&mut self, ack: Ack) -> WriteOutcome {
+        let is_acknowledged = matches!(ack, Ack::Acked | Ack::AckedWithWarning);
         WriteOutcome {
             ack,
+            level: if is_acknowledged { self.level } else { None },
             diagnostic: self.diagnostic.take(),
         }
     }
+}
+
+fn parse_level(data_row: &[u8]) -> Option<CommitLevel> {
+    let value = row_values(data_row).next()??;
+    str::from_utf8(value).ok()?.parse().ok()
 }
 
 /// Reads the fields of an `ErrorResponse` or `NoticeResponse` (manual, "Error and Notice Message Fields"). `V` is the
@@ -111,6 +124,7 @@ pub fn parse_error_fields(body: &[u8]) -> ServerError {
             b'C' => error.code = text,
             b'M' => error.message = text,
             b'D' => error.detail = Some(text),
+            b'H' => error.hint = Some(text),
             b'R' => error.routine = text,
             _ => {}
         }

@@ -442,6 +442,11 @@ pub fn shell_passfile(passwords: &Passwords) -> NodeFile {
     )
 }
 
+/// The password file of psql in a stranger's lesson. The node's server doesn't use it.
+pub fn learner_passfile(passwords: &Passwords) -> NodeFile {
+    private_dir_file(".learner.pgpass", passfile_line(sql::LESSON_ROLE, &passwords.lesson))
+}
+
 /// The text of a passfile for external applications: they have the rights of a lesson, or own the test database.
 pub fn application_passfile(password: &Secret, has_test_database: bool) -> String {
     let role = if has_test_database {

@@ -4,28 +4,26 @@
 //! what runs too long. It doesn't fire while a plain commit waits (docs/reference/facts.md, first table): then the answer says
 //! that the time is over and that the statement may still commit.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{BufMut as _, BytesMut};
 use postgres_protocol::message::frontend;
 use replab_model::cluster::nodes::sql_result::SessionState;
 use replab_model::cluster::nodes::statements::{CONSOLE_APPLICATION, Execution};
 use replab_model::escape_control_chars;
 
-use super::classify::{Frame, parse_error_fields};
+use self::answer::AnswerReader;
+pub use self::answer::clock_us;
 use super::control::{Control, ControlError, ServerError};
 use super::secret::Secret;
 use super::sql::{self, rows::TextRows};
-use super::wire::{Login, Wire, WireError, row_values};
+use super::wire::{Login, Wire, WireError};
 
-mod commit_ids;
+pub(crate) mod answer;
 
 /// The answer is awaited this much longer than `statement_timeout`, so that the server's error arrives: only that
 /// proves a rollback.
 const CANCEL_GRACE: Duration = Duration::from_secs(1);
-
-/// A procedure may commit any number of transactions, and only the first ones are kept.
-const MAX_XIDS: usize = 1_000;
 
 /// How much of an answer is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,12 +80,12 @@ pub struct QueryResponse {
 
 impl QueryResponse {
     /// The rows of each result, in order. It fails with the server's error, or with None if the answer is unfinished.
-    pub fn results(self) -> Result<Vec<TextRows>, Option<ServerError>> {
+    pub fn results(self) -> Result<Vec<TextRows>, Option<Box<ServerError>>> {
         let mut results = Vec::new();
         for message in self.messages {
             match message {
                 ServerMessage::Rows { rows, .. } => results.push(rows),
-                ServerMessage::Error(error) => return Err(Some(error)),
+                ServerMessage::Error(error) => return Err(Some(Box::new(error))),
                 ServerMessage::Tag(_) | ServerMessage::Notice(_) => {}
             }
         }
@@ -95,15 +93,11 @@ impl QueryResponse {
     }
 }
 
-/// The message that ends a session (manual, "Message Formats").
-const TERMINATE: &[u8] = b"X\0\0\0\x04";
-
 /// A session for several texts.
 #[derive(Debug)]
 pub struct Console {
     wire: Wire,
-    is_traced: bool,
-    state: SessionState,
+    reader: AnswerReader,
     execution: Execution,
 }
 
@@ -111,8 +105,7 @@ impl From<Wire> for Console {
     fn from(wire: Wire) -> Self {
         Self {
             wire,
-            is_traced: false,
-            state: SessionState::Idle,
+            reader: AnswerReader::default(),
             execution: Execution::default(),
         }
     }
@@ -186,8 +179,6 @@ impl Control {
         let mut settings = vec![("statement_timeout", timeout), ("datestyle", "iso")];
         let (user, application, passwords, databases) = match rights {
             Privileges::Owner => {
-                // A user who types `orders` gets the table that lessons see by that name, not one of the lab's own.
-                settings.push(("search_path", "public, replab"));
                 let databases = if self.lacks_lab_database().await {
                     vec![sql::MAINTENANCE_DATABASE, sql::DATABASE]
                 } else {
@@ -237,33 +228,17 @@ impl Control {
 }
 
 impl Console {
-    /// Makes [`Self::execution`] list the transactions that each text commits.
-    #[must_use]
-    pub fn traced(self) -> Self {
-        Self {
-            is_traced: true,
-            ..self
-        }
+    /// The process id of its backend.
+    pub fn pid(&self) -> i32 {
+        self.wire.pid()
     }
 
     /// Runs one or several statements. After an error or an unfinished answer the session can't be used any more.
     pub async fn run(&mut self, text: &str, limits: QueryLimits) -> Result<QueryResponse, ControlError> {
-        if let Some(preparation) = commit_ids::preparation(text, self.state).filter(|_| self.is_traced) {
-            let answer = self.run_text(preparation, limits).await?;
-            if answer.unfinished {
-                return Ok(answer);
-            }
-            self.is_traced = !commit_ids::mentions_level(text);
-        }
-        self.run_text(text, limits).await
-    }
-
-    async fn run_text(&mut self, text: &str, limits: QueryLimits) -> Result<QueryResponse, ControlError> {
-        let mut answer = QueryResponse::default();
-        self.execution = Execution::default();
-        let started = Instant::now();
-        let result = tokio::time::timeout(limits.time + CANCEL_GRACE, self.query(text, limits, &mut answer)).await;
-        self.execution.duration_us = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
+        self.reader.begin(limits);
+        let result = tokio::time::timeout(limits.time + CANCEL_GRACE, self.query(text)).await;
+        let (answer, execution) = self.reader.finish();
+        self.execution = execution;
 
         match result {
             Ok(Ok(())) => Ok(answer),
@@ -286,9 +261,23 @@ impl Console {
         &self.execution
     }
 
-    /// Without this message, the server would log each session that ends in a transaction.
+    /// Runs a statement for another client. Returns the server's messages as they came.
+    pub async fn run_verbatim(&mut self, text: &str) -> Result<BytesMut, ControlError> {
+        self.send_query(text).await?;
+        let mut messages = BytesMut::new();
+        loop {
+            let frame = self.wire.next_frame().await?;
+            messages.put_u8(frame.tag);
+            messages.put_u32(frame.body.len() as u32 + 4);
+            messages.put_slice(frame.body);
+            if frame.tag == b'Z' {
+                return Ok(messages);
+            }
+        }
+    }
+
     pub async fn close(mut self) {
-        let _ = self.wire.send(TERMINATE).await;
+        self.wire.terminate().await;
     }
 
     /// Waits, while nothing runs, for the session to end. Returns the server's last message, else how the connection
@@ -297,42 +286,30 @@ impl Console {
         self.wire.wait_for_disconnect().await.into()
     }
 
-    async fn query(&mut self, text: &str, limits: QueryLimits, answer: &mut QueryResponse) -> Result<(), ControlError> {
-        let malformed = |error: std::io::Error| ControlError::Malformed(escape_control_chars(&error.to_string()));
+    async fn send_query(&mut self, text: &str) -> Result<(), ControlError> {
         let mut out = BytesMut::new();
         frontend::query(text, &mut out).map_err(malformed)?;
-        self.wire.send(&out).await?;
+        Ok(self.wire.send(&out).await?)
+    }
 
+    async fn query(&mut self, text: &str) -> Result<(), ControlError> {
+        self.send_query(text).await?;
         loop {
             let frame = self.wire.next_frame().await?;
-            match frame.tag {
-                b'Z' => {
-                    answer.session_state = match frame.body.first() {
-                        Some(b'T') => SessionState::InTransaction,
-                        Some(b'E') => SessionState::Failed,
-                        _ => SessionState::Idle,
-                    };
-                    self.state = answer.session_state;
-                    return Ok(());
-                }
-                // COPY FROM STDIN: there is nothing to send (manual, "COPY Operations").
-                b'G' => {
-                    let mut refusal = BytesMut::new();
-                    frontend::copy_fail("the lab's prompt has no data to copy", &mut refusal).map_err(malformed)?;
-                    self.wire.send(&refusal).await?;
-                }
-                b'N' => {
-                    let notice = parse_error_fields(frame.body);
-                    let xids = &mut self.execution.xids;
-                    xids.extend(commit_ids::committed_xid(&notice).filter(|_| xids.len() < MAX_XIDS));
-                    if !self.is_traced || !matches!(notice.severity.as_str(), "DEBUG" | "LOG") {
-                        answer.messages.push(ServerMessage::Notice(notice));
-                    }
-                }
-                _ => add_message(frame, limits, answer),
+            // COPY FROM STDIN: there is nothing to send (manual, "COPY Operations").
+            if frame.tag == b'G' {
+                let mut refusal = BytesMut::new();
+                frontend::copy_fail("the lab's prompt has no data to copy", &mut refusal).map_err(malformed)?;
+                self.wire.send(&refusal).await?;
+            } else if self.reader.read(frame) {
+                return Ok(());
             }
         }
     }
+}
+
+fn malformed(error: std::io::Error) -> ControlError {
+    ControlError::Malformed(escape_control_chars(&error.to_string()))
 }
 
 impl From<WireError> for ControlError {
@@ -342,73 +319,5 @@ impl From<WireError> for ControlError {
             WireError::Lost(why) => Self::Lost(why),
             other @ WireError::Protocol(_) => Self::Malformed(other.to_string()),
         }
-    }
-}
-
-fn add_message(frame: Frame<'_>, limits: QueryLimits, answer: &mut QueryResponse) {
-    match frame.tag {
-        b'T' => answer.messages.push(ServerMessage::Rows {
-            columns: parse_column_names(frame.body),
-            rows: Vec::new(),
-            more: 0,
-        }),
-        b'D' => match answer.messages.last_mut() {
-            Some(ServerMessage::Rows { rows, .. }) if rows.len() < limits.rows => {
-                rows.push(parse_row_values(frame.body, limits.value));
-            }
-            Some(ServerMessage::Rows { more, .. }) => *more += 1,
-            _ => {}
-        },
-        b'C' => answer
-            .messages
-            .push(ServerMessage::Tag(truncated_safe_text(frame.body, limits.value))),
-        b'E' => answer
-            .messages
-            .push(ServerMessage::Error(parse_error_fields(frame.body))),
-        _ => {}
-    }
-}
-
-/// The names in a `RowDescription`: a count, then for each a name ending in 0 and 18 bytes.
-pub(super) fn parse_column_names(body: &[u8]) -> Vec<String> {
-    let mut rest = body.get(2..).unwrap_or_default();
-    let mut names = Vec::new();
-    while let Some(end) = rest.iter().position(|byte| *byte == 0) {
-        names.push(truncated_safe_text(&rest[..end], 200));
-        rest = rest.get(end + 19..).unwrap_or_default();
-    }
-    names
-}
-
-fn parse_row_values(body: &[u8], max_chars: usize) -> Vec<Option<String>> {
-    row_values(body)
-        .map(|value| Some(truncated_safe_text(value?, max_chars)))
-        .collect()
-}
-
-fn truncated_safe_text(bytes: &[u8], max_chars: usize) -> String {
-    let text = String::from_utf8_lossy(bytes.strip_suffix(&[0]).unwrap_or(bytes));
-    match text.char_indices().nth(max_chars) {
-        Some((at, _)) => escape_control_chars(&text[..at]) + "…",
-        None => escape_control_chars(&text),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rows_are_parsed_and_truncated() {
-        let description = [&[0, 2][..], b"a\0", &[0; 18], b"b\x1b\0", &[0; 18]].concat();
-        assert_eq!(parse_column_names(&description), ["a", "b\\u{1b}"]);
-        let row = [&[0, 2][..], &[0xff; 4], &[0, 0, 0, 5], b"hello"].concat();
-        assert_eq!(parse_row_values(&row, 3), [None, Some("hel…".to_owned())]);
-        assert_eq!(parse_row_values(&row, 5), [None, Some("hello".to_owned())]);
-        assert_eq!(
-            parse_row_values(&[0, 1, 0, 0, 0, 99, b'x'], 5),
-            [Some("x".to_owned())],
-            "incorrect length field"
-        );
     }
 }

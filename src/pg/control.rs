@@ -12,6 +12,7 @@ mod error;
 mod file_edits;
 mod inspection;
 mod lab_database;
+mod login_level;
 mod login_probe;
 mod record;
 mod relations;

@@ -17,9 +17,9 @@ use crate::sql::audit;
 mod statement;
 
 /// The codes of `SSLRequest` and `GSSENCRequest`.
-const ENCRYPTION: [u32; 2] = [80_877_103, 80_877_104];
+pub const ENCRYPTION: [u32; 2] = [80_877_103, 80_877_104];
 /// The code of `CancelRequest`.
-const CANCEL: u32 = 80_877_102;
+pub const CANCEL: u32 = 80_877_102;
 /// The first byte of a TLS handshake, with which `sslnegotiation=direct` begins.
 const HANDSHAKE: u8 = 0x16;
 
@@ -66,7 +66,7 @@ enum Request {
 }
 
 /// A string that ends with a zero, and what follows it.
-fn split_c_string(bytes: &[u8]) -> (&[u8], &[u8]) {
+pub(crate) fn split_c_string(bytes: &[u8]) -> (&[u8], &[u8]) {
     match bytes.iter().position(|byte| *byte == 0) {
         Some(end) => (&bytes[..end], &bytes[end + 1..]),
         None => (bytes, &[]),
@@ -374,12 +374,16 @@ fn add_table(tables: &mut Vec<String>, table: &str) {
 }
 
 /// A startup message has pairs of a name and a value. The database defaults to the user's name.
-fn database_of_startup_message(body: &[u8]) -> String {
+pub(crate) fn database_of_startup_message(body: &[u8]) -> String {
+    let database = startup_parameter(body, "database").or_else(|| startup_parameter(body, "user"));
+    database.unwrap_or_default()
+}
+
+pub(crate) fn startup_parameter(body: &[u8], name: &str) -> Option<String> {
     let words: Vec<&[u8]> = body.split(|byte| *byte == 0).collect();
     let (pairs, _) = words.as_chunks::<2>();
-    let value = |name: &[u8]| pairs.iter().find(|pair| pair[0] == name).map(|pair| pair[1]);
-    let database = value(b"database").or_else(|| value(b"user")).unwrap_or_default();
-    String::from_utf8_lossy(database).into_owned()
+    let [_, value] = pairs.iter().find(|pair| pair[0] == name.as_bytes())?;
+    Some(String::from_utf8_lossy(value).into_owned())
 }
 
 /// Combines the writes of two transactions. A request may commit several times, as a procedure can, and the client gets

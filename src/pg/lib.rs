@@ -19,6 +19,7 @@ pub mod patroni;
 pub mod polling;
 pub mod probe;
 pub mod programs;
+pub mod psql_traffic;
 pub mod quote;
 pub mod restore;
 pub mod script;

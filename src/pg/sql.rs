@@ -36,13 +36,15 @@ pub const REPL_ROLE: &str = "replab_repl";
 /// The role of lessons' SQL: a lesson from elsewhere reaches no further than the lab's database.
 pub const LESSON_ROLE: &str = "replab_lesson";
 /// The database with the lab's tables.
-pub const DATABASE: &str = "lab";
+pub const DATABASE: &str = replab_model::cluster::nodes::statements::LAB_DATABASE;
 /// A database that every server has.
 pub const MAINTENANCE_DATABASE: &str = "postgres";
 /// `application_name` of the control connection.
 pub const CONTROL_NAME: &str = replab_model::cluster::log::own_logins::CONTROL_NAME;
 
 /// The template's roles, database and tables, for psql in database `postgres`.
+///
+/// The superuser has the name of the lab's schema, so without a `search_path` its new tables would go there.
 ///
 /// Lessons may use the tables that a learner creates as superuser: goals query them. Their role can read the whole
 /// database, for pg_dump. `pg_rewind` needs the granted functions where it doesn't log in as superuser (manual,
@@ -65,6 +67,7 @@ GRANT EXECUTE ON FUNCTION pg_catalog.pg_stat_file(text, boolean) TO {REPL_ROLE};
 GRANT EXECUTE ON FUNCTION pg_catalog.pg_read_binary_file(text) TO {REPL_ROLE};
 GRANT EXECUTE ON FUNCTION pg_catalog.pg_read_binary_file(text, bigint, bigint, boolean) TO {REPL_ROLE};
 CREATE DATABASE {DATABASE} OWNER {CONTROL_ROLE};
+ALTER ROLE {CONTROL_ROLE} IN DATABASE {DATABASE} SET search_path = public, replab;
 \\connect {DATABASE}
 ALTER DEFAULT PRIVILEGES FOR ROLE {CONTROL_ROLE}, SESSION_USER GRANT USAGE ON SCHEMAS TO {LESSON_ROLE};
 ALTER DEFAULT PRIVILEGES FOR ROLE {CONTROL_ROLE}, SESSION_USER GRANT SELECT ON TABLES TO {LESSON_ROLE};
@@ -580,6 +583,16 @@ pub const LOCAL_REPLAY_POSITION: &str = "\
 SELECT pg_last_wal_replay_lsn() FROM pg_stat_get_activity(NULL)
 WHERE pg_last_wal_receive_lsn() IS NULL AND current_setting('primary_conninfo') <> ''
     AND backend_type = 'startup' AND coalesce(wait_event, '') NOT IN ('RecoveryApplyDelay', 'RecoveryPause')";
+pub(super) const RESET_SYNCHRONOUS_COMMIT: &str = "RESET synchronous_commit";
+/// The `synchronous_commit` that the writers get at their login, and whether it is their role's, if they get one (manual,
+/// "ALTER ROLE").
+pub(super) const LOGIN_LEVEL: &str = "\
+SELECT lower(split_part(setting, '=', 2)), setrole <> 0 OR setdatabase = 0 FROM pg_db_role_setting, unnest(setconfig) setting
+WHERE setting LIKE 'synchronous_commit=%' AND setrole IN (0, to_regrole('replab_writer'))
+    AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = 'lab'))
+ORDER BY setrole = 0, setdatabase = 0 LIMIT 1";
+/// The server's clock, in microseconds since 1970.
+pub const CLOCK_US: &str = "SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint";
 /// The writers' statement.
 pub const INSERT: &str = "INSERT INTO replab.writes(client, seq, payload) VALUES ($1, $2, $3)";
 /// The number of the newest row of client `$1`.

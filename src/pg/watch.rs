@@ -13,9 +13,9 @@ use replab_model::cluster::nodes::watch::{Row, RowSet};
 use replab_model::escape_control_chars;
 
 use super::classify::parse_error_fields;
-use super::console::parse_column_names;
+use super::console::answer::parse_column_names;
 use super::control::ServerError;
-use super::secret::Secret;
+use super::secret::Passwords;
 use super::sql;
 use super::wire::{Login, Wire, WireError, row_values};
 
@@ -27,27 +27,31 @@ pub const WATCH_ROW_LIMIT: usize = 50;
 const MAX_RESULT_BYTES: usize = 32 * 1024;
 const MAX_VALUE_CHARS: usize = 200;
 
-/// A connection as the lessons' role. It holds no snapshot and no lock between two readings.
+/// A connection that holds no snapshot and no lock between two readings.
 #[derive(Debug)]
 pub struct WatchSession(Wire);
 
 impl WatchSession {
-    /// Logs in to the lab's database with the password of the lessons' role.
-    pub async fn open(address: SocketAddr, password: &Secret) -> Result<Self, WireError> {
+    /// Logs in to the lab's database as the lessons' role. That role can't read the tables of another database, so the
+    /// superuser does.
+    pub async fn open(address: SocketAddr, passwords: &Passwords, database: Option<&str>) -> Result<Self, WireError> {
+        let (user, password) = match database {
+            Some(_) => (sql::CONTROL_ROLE, &passwords.control),
+            None => (sql::LESSON_ROLE, &passwords.lesson),
+        };
         let timeout = WATCH_TIMEOUT.as_millis().to_string();
+        let mut settings = vec![("statement_timeout", timeout.as_str()), ("datestyle", "iso")];
         // Names mean the same tables as in the user's own SQL.
-        let settings = &[
-            ("statement_timeout", timeout.as_str()),
-            ("datestyle", "iso"),
-            ("search_path", "public, replab"),
-        ];
+        if database.is_none() {
+            settings.push(("search_path", "public, replab"));
+        }
         let login = Login {
             address,
-            user: sql::LESSON_ROLE,
+            user,
             password,
-            database: sql::DATABASE,
+            database: database.unwrap_or(sql::DATABASE),
             application: "replab watch",
-            settings,
+            settings: &settings,
         };
         Wire::connect(&login).await.map(Self)
     }

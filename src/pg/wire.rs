@@ -12,6 +12,7 @@ use postgres_protocol::IsNull;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use postgres_protocol::message::frontend;
 use replab_model::cluster::primaries::row_changes::WriteMix;
+use replab_model::vocabulary::terms::CommitLevel;
 use replab_model::vocabulary::text::describe_error;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -135,6 +136,7 @@ pub struct Wire {
     /// Messages to send next.
     outbox: BytesMut,
     major: u32,
+    pid: i32,
 }
 
 impl Wire {
@@ -147,6 +149,7 @@ impl Wire {
             inbox: Inbox::new(),
             outbox: BytesMut::with_capacity(256),
             major: 0,
+            pid: 0,
         };
 
         let fixed = [
@@ -174,8 +177,8 @@ impl Wire {
                 b'E' => return Err(WireError::from_error_response(frame)),
                 b'Z' => return Ok(()),
                 b'S' => self.major = parse_server_major_version(frame.body).unwrap_or(self.major),
-                // BackendKeyData, NoticeResponse.
-                b'K' | b'N' => {}
+                b'K' => self.pid = backend_pid(frame.body).unwrap_or_default(),
+                b'N' => {}
                 other => {
                     return Err(WireError::Protocol(format!(
                         "message {:?} while logging in",
@@ -184,6 +187,17 @@ impl Wire {
                 }
             }
         }
+    }
+
+    /// The process id of its backend.
+    pub fn pid(&self) -> i32 {
+        self.pid
+    }
+
+    /// Ends the session. Without this message, the server would log one that ends in a transaction.
+    pub async fn terminate(&mut self) {
+        frontend::terminate(&mut self.outbox);
+        let _ = self.flush().await;
     }
 
     /// Sends all of `bytes`.
@@ -318,12 +332,19 @@ impl Wire {
         }
     }
 
-    /// Sets `synchronous_commit` for this session.
-    pub async fn set_synchronous_commit(&mut self, level: &str) -> Result<(), WireError> {
-        self.query_first_value(&sql::set_synchronous_commit(level))
-            .await
-            .map(drop)
+    /// Sets `synchronous_commit` for this session, or resets it.
+    pub async fn set_synchronous_commit(&mut self, level: Option<CommitLevel>) -> Result<(), WireError> {
+        let statement = match level {
+            Some(level) => sql::set_synchronous_commit(level.word()),
+            None => sql::RESET_SYNCHRONOUS_COMMIT.to_owned(),
+        };
+        self.query_first_value(&statement).await.map(drop)
     }
+}
+
+/// The process id with which a `BackendKeyData` begins.
+pub(super) fn backend_pid(body: &[u8]) -> Option<i32> {
+    body.first_chunk().copied().map(i32::from_be_bytes)
 }
 
 /// The values in a `DataRow` (manual, "Message Formats"): a count, then for each a length (-1: NULL) and that many

@@ -14,6 +14,7 @@ use self::transcript::{Action, Transcript};
 use crate::{Entry, Header};
 
 mod facts;
+mod psql;
 mod transcript;
 
 /// The step limit, below that of scenarios in general.
@@ -165,18 +166,17 @@ impl<'a> StepWriter<'a> {
 
         // A command that was still in progress at the end may wait for something that never came.
         let has_failed = |action: &Action| action.has_failed || action.ended.is_none();
-        let has_unchecked_error = count > 1 && batch.iter().any(|action| action.sqlstate.is_some());
+        let checked_error = match batch {
+            [only] if only.command.sql().is_some() => only.sqlstate.as_ref(),
+            _ => None,
+        };
+        let has_unchecked_error = checked_error.is_none() && batch.iter().any(|action| action.sqlstate.is_some());
         self.steps.push(DraftStep::Do {
             commands: batch.iter().map(|action| action.command.clone()).collect(),
             together: count > 1,
             may_fail: has_unchecked_error || batch.iter().any(has_failed),
         });
-        if let [
-            Action {
-                sqlstate: Some(code), ..
-            },
-        ] = batch
-        {
+        if let Some(code) = checked_error {
             self.steps.push(DraftStep::Expect(format!("sqlstate = {code}")));
         }
         self.steps

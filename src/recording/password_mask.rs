@@ -11,17 +11,26 @@ use std::fmt;
 use replab_model::cluster::command::action::Action;
 use replab_model::cluster::command::{Command, FreeText, PatroniAction};
 use replab_model::cluster::messages::{Effect, LabConfig, Msg};
+use replab_model::cluster::nodes::psql::PsqlEvent;
 use replab_model::cluster::nodes::sample::{NodeObservation, Observation};
-use replab_model::vocabulary::passwords::{HIDDEN, find_passwords, may_have_password, replace_passwords};
+use replab_model::vocabulary::passwords::{HIDDEN, Origin, find_passwords, may_have_password, replace_passwords};
 use serde_json::{Value, json};
 
-use self::echo::{Context, Echoes, words_of};
+use self::echo::{Context, Echoes};
 
 mod echo;
 
 const PLACEHOLDER_PREFIX: &str = "hidden_password_";
-/// The fields of a message whose texts the lab only shows.
-const OUTPUT_FIELDS: [&str; 7] = ["columns", "rows", "notices", "error", "query", "Printed", "Err"];
+/// The fields of a message that have errors, notices or lines of a log.
+const MESSAGE_FIELDS: [&str; 7] = [
+    "notices",
+    "error",
+    "error_details",
+    "Err",
+    "Log",
+    "Unreachable",
+    "SessionEnded",
+];
 
 #[derive(Default)]
 pub struct PasswordMask {
@@ -33,6 +42,8 @@ pub struct PasswordMask {
     lesson_passwords: BTreeSet<String>,
     /// The placeholders in the lesson, which may be an exported scenario. They never stand for a typed password.
     lesson_numbers: BTreeSet<u32>,
+    /// The passwords that the lab has generated. They are random, so they are masked wherever they are.
+    lab_passwords: Vec<String>,
 }
 
 impl fmt::Debug for PasswordMask {
@@ -42,6 +53,13 @@ impl fmt::Debug for PasswordMask {
 }
 
 impl PasswordMask {
+    pub fn with_lab_passwords(lab_passwords: Vec<String>) -> Self {
+        Self {
+            lab_passwords,
+            ..Self::default()
+        }
+    }
+
     /// Replaces the passwords in a message. Returns whether it had any.
     pub fn mask(&mut self, msg: &mut Msg) -> bool {
         match msg {
@@ -51,9 +69,18 @@ impl PasswordMask {
                 false
             }
             Msg::Command(command, _) => self.mask_command(command),
+            Msg::Psql(_, PsqlEvent::Sent(text)) => {
+                let typed = std::mem::take(text);
+                *text = self.mask_typed_text(&typed);
+                *text != typed
+            }
             _ if has_free_text(msg) => {
+                let origin = match msg {
+                    Msg::Done(_, outcome) => Origin::of(&json!(outcome.steps).to_string()),
+                    _ => Origin::Other,
+                };
                 let mut value = json!(msg);
-                let has_changed = self.mask_value(&mut value, Context::Interpreted);
+                let has_changed = self.mask_value(&mut value, origin, Context::Data);
                 if has_changed {
                     // If the masked message were invalid, dropping it would be better than leaking the password.
                     *msg = serde_json::from_value(value).unwrap_or(Msg::Tick);
@@ -74,21 +101,17 @@ impl PasswordMask {
     pub fn mask_command(&mut self, command: &mut Command) -> bool {
         let typed = command.clone();
         match command.free_text_mut() {
-            Some(FreeText::Any(text)) => {
-                *text = self.mask_text(text, Context::Shown);
-                // A word with digits or signs may be a password that was typed where it couldn't be recognised.
-                for word in words_of(text).filter(|word| word.chars().all(char::is_alphabetic)) {
-                    self.echoes.add_public_words(word);
-                }
-            }
+            Some(FreeText::Any(text)) => *text = self.mask_typed_text(text),
             // It must keep its keywords and its closing quote.
             Some(FreeText::SettingsLine(line)) => {
                 let (start, quote) = line.split_at(line.trim_end_matches('\'').len());
-                *line = self.mask_text(start, Context::Interpreted) + quote;
+                *line = self.mask_typed_text(start) + quote;
             }
             Some(FreeText::Conninfo(pairs)) => {
-                for (_, value) in pairs.iter_mut().filter(|(keyword, _)| keyword.ends_with("password")) {
-                    *value = self.placeholder_for(value, "");
+                for (keyword, value) in pairs {
+                    if !find_passwords(&format!("{keyword}=x"), Origin::Other).is_empty() {
+                        *value = self.placeholder_for(value);
+                    }
                 }
             }
             None => {}
@@ -144,12 +167,12 @@ impl PasswordMask {
     fn open(&mut self, config: &mut LabConfig) -> bool {
         self.learn_lesson(&json!(config.script));
         for node in &config.topology.nodes {
-            self.echoes.add_public_words(node.name.as_str());
+            self.echoes.learn_public_text(node.name.as_str());
         }
 
         let given = config.topology.settings.clone();
         for value in config.topology.settings.values_mut() {
-            *value = self.mask_text(value, Context::Interpreted);
+            *value = self.mask_typed_text(value);
         }
         config.topology.settings != given
     }
@@ -157,11 +180,12 @@ impl PasswordMask {
     fn learn_lesson(&mut self, value: &Value) {
         match value {
             Value::String(text) => {
-                let passwords = find_passwords(text).into_iter().map(|range| text[range].to_owned());
-                self.lesson_passwords.extend(passwords);
+                let passwords = find_passwords(text, Origin::of(text));
+                self.lesson_passwords
+                    .extend(passwords.into_iter().map(|range| text[range].to_owned()));
                 let placeholders = text.split(PLACEHOLDER_PREFIX).skip(1).filter_map(split_number);
                 self.lesson_numbers.extend(placeholders.map(|(number, _)| number));
-                self.echoes.add_public_words(text);
+                self.echoes.learn_public_text(text);
             }
             Value::Array(items) => items.iter().for_each(|item| self.learn_lesson(item)),
             Value::Object(fields) => fields.values().for_each(|field| self.learn_lesson(field)),
@@ -169,23 +193,24 @@ impl PasswordMask {
         }
     }
 
-    fn mask_value(&mut self, value: &mut Value, context: Context) -> bool {
+    fn mask_value(&mut self, value: &mut Value, origin: Origin, context: Context) -> bool {
         let mut has_changed = false;
         match value {
             Value::String(text) => {
-                let masked = self.mask_text(text, context);
+                let masked = self.mask_by_syntax(text, origin);
+                let masked = self.echoes.replace_in(masked, context);
                 has_changed = masked != *text;
                 *text = masked;
             }
             Value::Array(items) => {
                 for item in items {
-                    has_changed |= self.mask_value(item, context);
+                    has_changed |= self.mask_value(item, origin, context);
                 }
             }
             Value::Object(fields) => {
                 for (name, field) in fields {
-                    let is_output = OUTPUT_FIELDS.contains(&name.as_str());
-                    has_changed |= self.mask_value(field, if is_output { Context::Shown } else { context });
+                    let is_message = MESSAGE_FIELDS.contains(&name.as_str());
+                    has_changed |= self.mask_value(field, origin, if is_message { Context::Message } else { context });
                 }
             }
             _ => {}
@@ -193,31 +218,37 @@ impl PasswordMask {
         has_changed
     }
 
-    fn mask_text(&mut self, text: &str, context: Context) -> String {
-        // The end of a password is more certain if it is known, so those come first.
-        let known_masked = self.echoes.replace_in(text.to_owned(), context);
-        let masked = replace_passwords(&known_masked, |password| self.placeholder_for(password, text));
-        self.echoes.replace_in(masked, context)
+    fn mask_typed_text(&mut self, text: &str) -> String {
+        let masked = self.mask_by_syntax(text, Origin::of(text));
+        self.echoes.learn_public_text(&masked);
+        masked
     }
 
-    /// What stands for a password that was found in this text.
-    fn placeholder_for(&mut self, password: &str, text: &str) -> String {
+    fn mask_by_syntax(&mut self, text: &str, origin: Origin) -> String {
+        let mut masked = replace_passwords(text, origin, |password| self.placeholder_for(password));
+        while let Some(password) = self
+            .lab_passwords
+            .iter()
+            .find(|password| masked.contains(*password))
+            .cloned()
+        {
+            masked = masked.replace(&password, &self.register(&password));
+        }
+        masked
+    }
+
+    /// What stands for a password that its syntax has revealed.
+    fn placeholder_for(&mut self, password: &str) -> String {
         let after_number = password.strip_prefix(PLACEHOLDER_PREFIX).and_then(split_number);
         let is_placeholder = after_number.is_some_and(|(_, rest)| rest.is_empty());
         if is_placeholder || password == HIDDEN || self.lesson_passwords.contains(password) {
             return password.to_owned();
         }
 
-        // It may contain a known one.
-        let password = &self.restored(password);
-        let is_new = !self.numbers.contains_key(password);
-        let placeholder = self.register(password);
-        if is_new && !is_name_of_role(password, text) {
-            for spelling in self.echoes.spellings_to_find(password) {
-                let placeholder = self.register(&spelling);
-                self.echoes.add(spelling, placeholder);
-            }
-        }
+        // It may contain a placeholder.
+        let password = self.restored(password);
+        let placeholder = self.register(&password);
+        self.echoes.add(&password, &placeholder);
         placeholder
     }
 
@@ -256,15 +287,4 @@ fn has_free_text(msg: &Msg) -> bool {
 fn split_number(text: &str) -> Option<(u32, &str)> {
     let rest = text.trim_start_matches(|c: char| c.is_ascii_digit());
     Some((text[..text.len() - rest.len()].parse().ok()?, rest))
-}
-
-/// After `CREATE ROLE shop PASSWORD 'shop'`, masking the role's name would only give the password away.
-fn is_name_of_role(password: &str, text: &str) -> bool {
-    let introduces_role = |word: &str| {
-        ["role", "user", "postgresql"]
-            .iter()
-            .any(|key| word.eq_ignore_ascii_case(key))
-    };
-    let mut pairs = words_of(text).zip(words_of(text).skip(1));
-    pairs.any(|(before, word)| word == password && introduces_role(before))
 }

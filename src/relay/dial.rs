@@ -23,9 +23,11 @@ pub(super) const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DialTarget {
     Tcp(SocketAddr),
+    /// At a port of the lab's own process. A relay in the helper reaches it through the helper's stream.
+    Lab(SocketAddr),
     /// At a Unix socket of this machine.
     Unix(PathBuf),
-    /// At an address that is reached through the helper.
+    /// At an address that is reached from the other end of the helper's stream.
     Sidecar(Tunnels, SocketAddr),
     /// Nowhere: the upstream is down, and another server may have its address by now.
     Down,
@@ -52,7 +54,7 @@ impl DialTarget {
 
     async fn connect(&self) -> io::Result<UpstreamStream> {
         Ok(match self {
-            Self::Tcp(address) => UpstreamStream::Left(connect_tcp(*address).await?),
+            Self::Tcp(address) | Self::Lab(address) => UpstreamStream::Left(connect_tcp(*address).await?),
             Self::Unix(path) => UpstreamStream::Right(Either::Left(UnixStream::connect(path).await?)),
             Self::Sidecar(tunnels, address) => UpstreamStream::Right(Either::Right(tunnels.connect(*address).await?)),
             Self::Down => return Err(io::ErrorKind::ConnectionRefused.into()),

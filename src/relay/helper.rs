@@ -15,14 +15,16 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use messages::{DesiredRelayState, HelperReport, HelperRequest, RelayUpstream};
-use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader, Join, split};
-use tokio::sync::watch;
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, Join, split,
+};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use yamux::Mode;
 
 use crate::dial::DialTarget;
-use crate::streams::{Tunnels, multiplex};
+use crate::streams::{Tunnel, Tunnels, multiplex, tunnel_to_address};
 use crate::{LinkState, RelayStats, lock_ignoring_poison, relay_runtime};
 
 mod messages;
@@ -64,7 +66,7 @@ impl RelayHelper {
     ) -> io::Result<JoinHandle<io::Result<()>>> {
         let helper = self.clone();
         Ok(relay_runtime()?.spawn(async move {
-            let (opener, _, multiplexer) = multiplex(stream.await?, Mode::Client);
+            let (opener, incoming, multiplexer) = multiplex(stream.await?, Mode::Client);
             let work = async {
                 let (read, mut write) = split(opener.open().await?);
                 write.write_u8(messages::CONTROL_STREAM).await?;
@@ -72,6 +74,7 @@ impl RelayHelper {
                 tokio::select! {
                     done = helper.send_requests(write) => done,
                     done = helper.receive_counts(read) => done,
+                    () = helper.serve_tunnels(incoming) => Ok(()),
                 }
             };
 
@@ -91,6 +94,21 @@ impl RelayHelper {
             }
             done
         }))
+    }
+
+    /// Connects the helper's relays to those upstreams that are in this process, and to nothing else on this machine.
+    async fn serve_tunnels(&self, mut incoming: mpsc::Receiver<Tunnel>) {
+        while let Some(mut tunnel) = incoming.recv().await {
+            let helper = self.clone();
+            let is_upstream = move |address| {
+                let target = Some(DialTarget::Lab(address));
+                helper.relays().values().any(|link| *link.upstream.borrow() == target)
+            };
+            tokio::spawn(async move {
+                let address_len = tunnel.read_u8().await?;
+                tunnel_to_address(tunnel, address_len, is_upstream).await
+            });
+        }
     }
 
     /// An address that only the helper reaches, as the upstream of a relay in this process.
@@ -249,6 +267,7 @@ impl DesiredRelayState {
     fn from_link(link: &LinkState) -> Self {
         let upstream = link.upstream.borrow().as_ref().map(|dialled| match dialled {
             DialTarget::Tcp(address) | DialTarget::Sidecar(_, address) => RelayUpstream::At(*address),
+            DialTarget::Lab(address) => RelayUpstream::InLab(*address),
             // The helper has no Unix sockets of this machine.
             DialTarget::Unix(_) | DialTarget::Down => RelayUpstream::Down,
         });

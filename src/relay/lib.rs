@@ -29,6 +29,7 @@ mod listener;
 pub mod packet_drop;
 mod protocol;
 pub mod proxy;
+pub mod psql;
 mod pump;
 pub mod sockets;
 mod streams;

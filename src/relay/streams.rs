@@ -6,10 +6,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::Poll;
 
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufStream};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufStream, copy_bidirectional};
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::timeout;
 use tokio_util::compat::{Compat, FuturesAsyncReadCompatExt as _, TokioAsyncReadCompatExt as _};
 use yamux::{Config, Connection, Mode};
+
+use crate::dial::{DIAL_TIMEOUT, connect_tcp};
 
 /// One of these connections.
 pub(crate) type Tunnel = Compat<yamux::Stream>;
@@ -21,7 +24,7 @@ const BACKLOG: usize = 256;
 /// A frame's header and payload are written together, because each write costs the engine a round trip.
 const BUFFER_SIZE: usize = 64 * 1024;
 
-/// Opens connections. Only the lab does that.
+/// Opens connections.
 #[derive(Clone, Debug)]
 pub(crate) struct Opener(mpsc::Sender<oneshot::Sender<Tunnel>>);
 
@@ -33,7 +36,7 @@ impl Opener {
     }
 }
 
-/// Makes connections from the helper to addresses that it reaches.
+/// Makes connections from the other end of the stream to addresses that it reaches.
 #[derive(Clone, Debug, Default)]
 pub struct Tunnels(Arc<watch::Sender<Option<Opener>>>);
 
@@ -51,7 +54,7 @@ impl Tunnels {
         self.0.send_replace(opener);
     }
 
-    /// A connection from the helper to this address. Waits while the helper is down.
+    /// A connection from the other end to this address. Waits while the helper is down.
     pub(super) async fn connect(&self, to: SocketAddr) -> io::Result<Tunnel> {
         let mut openers = self.0.subscribe();
         let opener = openers
@@ -65,10 +68,31 @@ impl Tunnels {
         tunnel.write_u8(to.len() as u8).await?;
         tunnel.write_all(to.as_bytes()).await?;
 
-        // The helper sends one byte when it has connected.
+        // The other end sends one byte when it has connected.
         tunnel.read_u8().await.map_err(|_| io::ErrorKind::ConnectionRefused)?;
         Ok(tunnel)
     }
+}
+
+/// Answers [`Tunnels::connect`]: reads the address, connects to it if that is allowed, confirms it with one byte, and then
+/// copies in both directions.
+pub(super) async fn tunnel_to_address(
+    mut tunnel: Tunnel,
+    address_len: u8,
+    is_allowed: impl FnOnce(SocketAddr) -> bool,
+) -> io::Result<()> {
+    let mut address = vec![0; address_len.into()];
+    tunnel.read_exact(&mut address).await?;
+    let address = String::from_utf8_lossy(&address).parse().map_err(io::Error::other)?;
+    if !is_allowed(address) {
+        return Err(io::ErrorKind::PermissionDenied.into());
+    }
+
+    let mut upstream = timeout(DIAL_TIMEOUT, connect_tcp(address)).await??;
+    tunnel.write_u8(1).await?;
+
+    copy_bidirectional(&mut tunnel, &mut upstream).await?;
+    Ok(())
 }
 
 /// Shares a stream. Returns what opens connections, the connections that the other side opens, and the work, which ends

@@ -139,6 +139,10 @@ pub(super) fn checks_file() -> NodeFile {
     private_file("checks.sql", CHECKS_SQL.to_owned())
 }
 
+pub(super) fn psqlrc_file() -> NodeFile {
+    private_file(".lab.psqlrc", include_str!("psqlrc").to_owned())
+}
+
 fn private_file(name: &str, text: String) -> NodeFile {
     NodeFile {
         path: NodePath::Private(name.to_owned()),

@@ -87,9 +87,41 @@ run_pg_rewind() {
   exec "$(real pg_rewind)" "$@"
 }
 
-# The superuser has the name of the lab's schema, so by default its new tables would go there.
+# Whether psql will read its commands from the terminal, given its arguments.
+is_interactive() {
+  [ -t 0 ] && [ -t 1 ] || return 1
+  for word; do
+    case $word in
+      --co* | --fil* | --li*) return 1 ;;
+      --*) ;;
+      # In a group of options, the first one that takes a value ends the group.
+      -*) case ${word%%[dhopvFLPRTU]*} in *[cfl]*) return 1 ;; esac ;;
+    esac
+  done
+}
+
+# psql reads its startup files even for `-c`, so only an interactive one gets the lab's, which ends with the user's ~/.psqlrc.
 run_psql() {
-  PGOPTIONS="-c search_path=public,replab ${PGOPTIONS-}" exec "$(real psql)" "$@"
+  if is_interactive "$@"; then
+    export PSQLRC="${PSQLRC:-$private/.lab.psqlrc}"
+  elif [ "${PSQLRC-}" = "$private/.lab.psqlrc" ]; then
+    unset PSQLRC
+  fi
+  exec "$(real psql)" "$@"
+}
+
+# Prints the name of the node at this host and port, for psql's prompt. Any other server is called by its host.
+run_replab_node_at() {
+  for name in $(env | sed -n "s/^\([A-Z0-9_]*\)_PORT=$2\$/\1/p"); do
+    [ "$(printenv "${name}_HOST")" != "$1" ] || exec tr A-Z a-z <<NAME
+$name
+NAME
+  done
+  case $2:$1 in
+    "$port:$host" | "$port:$sockets" | "$port:localhost" | "$port:127.0.0.1") echo "$node" ;;
+    *) printf '%s\n' "$1" ;;
+  esac
+  exit
 }
 
 # `replab shell` sees this request in the output, runs the user's editor on a copy of the file, and answers.
@@ -118,18 +150,19 @@ run_editor() {
 }
 
 case ${0##*/} in
-  pg_ctl | postgres | pg_rewind | psql | edit) "run_${0##*/}" "$@" ;;
+  pg_ctl | postgres | pg_rewind | psql | replab_node_at | edit) "run_${0##*/}" "$@" ;;
   vi | nano) run_editor "${0##*/}" "$@" ;;
 esac
 
 umask 077
 if [ ! -x "$private/.bin/edit" ]; then
   mkdir -p "$private/.bin" && chmod 700 "$0" || exit 125
-  for name in pg_ctl postgres pg_rewind psql vi nano edit; do
+  for name in pg_ctl postgres pg_rewind psql replab_node_at vi nano edit; do
     ln -s ../.shell.sh "$private/.bin/$name" 2>/dev/null
   done
 fi
 export HOME="$private" PATH="$private/.bin:$programs:$PATH" PGDATA="$data" PGHOST="$host" PGPORT="$port" PGPASSFILE="$private/.pgpass"
+export PSQL_HISTORY="${PSQL_HISTORY:-$private/.psql_history}"
 # For psql's \e. Debian's psql would run `sensible-editor`, which finds nothing in an image without an editor.
 export PSQL_EDITOR="${PSQL_EDITOR:-${VISUAL:-${EDITOR:-nano}}}"
 export ARCHIVE="$store/wal" BACKUPS="$store/backups"
@@ -144,7 +177,7 @@ if [ -t 0 ] && [ -n "${REPLAB_SIZE-}" ]; then
 fi
 [ $# = 0 ] || exec "$@"
 [ -t 0 ] || exec sh
-# In a small pane psql would page an answer of three rows. An empty value turns its pager off.
+# In a small pane `psql -c` would page an answer of three rows. An empty value turns its pager off.
 case $(stty size) in ?\ * | 1?\ *) export PSQL_PAGER= ;; esac
 # `less` shows colours, leaves its text on the screen, ends at once if that fits, and otherwise says how to quit.
 export LESS='-FRXPsSpace shows more, q quits'

@@ -215,9 +215,9 @@ fn writer_toml(plan: &WriterPlan) -> String {
         Rate::PerSecond(n) => n.to_string(),
     };
     let clients = plan.clients;
-    let level = quote_toml_string(plan.level.word());
+    let commit = plan.level.map_or_default(|level| format!("commit = \"{level}\"\n"));
     let paused = plan.paused;
-    format!("[writer]\nclients = {clients}\nrate = {rate}\ncommit = {level}\npaused = {paused}\n\n")
+    format!("[writer]\nclients = {clients}\nrate = {rate}\n{commit}paused = {paused}\n\n")
 }
 
 fn step_toml(entry: &DraftStep, command_within_ms: Option<u64>) -> String {

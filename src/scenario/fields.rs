@@ -436,7 +436,7 @@ pub(crate) static WRITER: TableSchema = TableSchema {
         optional_field(
             "commit",
             FieldKind::Word(CommitLevel::WORDS),
-            "synchronous_commit for the writer's sessions",
+            "synchronous_commit for the writer's sessions; without it, they use the server's",
         ),
         optional_field("paused", FieldKind::Flag, "whether the writer starts paused"),
     ],

@@ -282,7 +282,7 @@ pub(crate) fn read_writer_plan(file: &TomlTable<'_>) -> WriterPlan {
         plan.rate = writer.number("rate").map_or(Rate::Max, Rate::PerSecond);
     }
     if let Some(level) = writer.text("commit") {
-        plan.level = level.text.parse().unwrap_or_default();
+        plan.level = level.text.parse().ok();
     }
     plan
 }

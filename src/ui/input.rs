@@ -34,11 +34,10 @@ impl View {
             if self.repeats_command(key) || self.is_stray_enter(lab, key) {
                 return None;
             }
-            let takes_text = self.has_sql_keys()
-                || self
-                    .windows
-                    .last_mut()
-                    .is_some_and(|window| window.input_line().is_some());
+            let takes_text = self
+                .windows
+                .last_mut()
+                .is_some_and(|window| window.input_line().is_some());
             if !takes_text && let Some(hint) = key.layout_hint() {
                 self.show_toast(Tone::Warn, hint);
                 return None;
@@ -62,7 +61,7 @@ impl View {
             .key_pressed_at_ms
             .is_some_and(|at_ms| self.held_key.is_repetition(key, at_ms));
         let is_action = binding_for(key).is_some_and(|row| matches!(row.handler, KeyHandler::Action(_)));
-        is_held && is_action && self.windows.is_empty() && !self.has_sql_keys()
+        is_held && is_action && self.windows.is_empty()
     }
 
     /// Whether this key is an Enter that was still meant for the menu, or for the window that the previous key has closed.
@@ -123,7 +122,8 @@ impl View {
             .and_then(binding_for)
             .is_some_and(|row| matches!(row.handler, KeyHandler::Action(_)));
         let is_earlier_text = self.past.is_none();
-        let opens_console = is_earlier_text && matches!(key, Some(Key::Char('i' | ':')));
+        let opens_console =
+            key == Some(Key::Char('$')) || (is_earlier_text && matches!(key, Some(Key::Char('i' | ':'))));
         let is_answer = is_earlier_text
             && key.is_some_and(|key| actions::lesson_playback_for_key(lab.first_group(), key).is_some());
         if (is_action && !is_answer) || opens_console {
@@ -131,7 +131,7 @@ impl View {
         }
 
         match self.apply_input(lab, input) {
-            Some(Intent::Command(_) | Intent::Shell(_)) => self.show_refusal(why),
+            Some(Intent::Command(_)) => self.show_refusal(why),
             Some(Intent::Play(_) | Intent::Share(_)) if !is_earlier_text => self.show_refusal(why),
             intent => intent,
         }
@@ -154,7 +154,6 @@ impl View {
             KeyInput::Wheel { is_up, .. } => {
                 return self.handle_key_press(lab, if is_up { Key::Up } else { Key::Down });
             }
-            KeyInput::Paste(text) | KeyInput::Burst(text) if self.has_sql_keys() => self.paste_sql(&text),
             KeyInput::Paste(text) | KeyInput::Burst(text) => {
                 self.toast = None;
                 // Lessons and the manual show a command with its prompt.
@@ -170,7 +169,7 @@ impl View {
                     Some(line) => line.insert(text.trim_end()),
                     None => self.show_toast(
                         Tone::Warn,
-                        "pasted text does nothing here; `$` opens a shell, and `:` takes a command",
+                        "pasted text does nothing here; `i` opens psql, `$` a shell, and `:` takes a command",
                     ),
                 }
             }
@@ -199,6 +198,8 @@ impl View {
 
         if pane.panel == Panel::Journal {
             self.journal = journal::entry_number_at(pane.area, lab.group_at(self.group), self, y).or(self.journal);
+        } else if pane.panel == Panel::Console {
+            self.click_in_console(pane.area, x, y);
         } else if pane.panel == Panel::Cluster
             && let Some((group, node)) = topology::node_at(pane.area, lab, self, x, y)
         {
@@ -230,8 +231,8 @@ impl View {
             };
         }
 
-        if self.has_sql_keys() && !self.is_key_for_lesson(model, key) {
-            return self.handle_sql_key(lab, key);
+        if self.switch_terminal(key, model) {
+            return None;
         }
 
         let key = self.translate_page_key(lab, key);

@@ -161,7 +161,7 @@ fn draw(buf: &mut Buffer, lab: &Lab, view: &View) -> Omissions {
         past::draw_time_bar(buf, screen.timeline, past, &view.theme);
     }
     match &view.past {
-        _ if view.is_typing() => console::draw_key_hints(buf, screen.hints, model, view),
+        _ if view.is_typing() => console::draw_key_hints(buf, &screen, model, view),
         Some(past) => past::draw_key_hints(buf, screen.hints, past, &view.theme),
         None => hints::render(buf, screen.hints, model, view),
     }

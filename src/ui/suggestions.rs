@@ -236,7 +236,7 @@ fn all_hold(conditions: &[Condition], lab: &Lab) -> bool {
 
 /// How many rows the suggestion needs on a screen of this width.
 pub(crate) fn needed_height(width: u16, view: &View) -> u16 {
-    let is_busy = view.zoom || view.large || view.past.is_some() || view.shown_shell().is_some();
+    let is_busy = view.zoom || view.large || view.past.is_some() || view.current_terminal().is_some();
     if is_busy || view.suggestions.as_ref().is_none_or(|all| all.is_hidden) {
         0
     } else if width >= 80 {

@@ -18,8 +18,7 @@ use crate::input::held_key::HeldKey;
 use crate::input::keys::{Intent, Key};
 use crate::input::stray_typing::PressedLetter;
 use crate::next_lesson::NextLesson;
-use crate::panels::console::sql::SqlConsole;
-use crate::panels::shell::ShellPane;
+use crate::panels::terminal::{Program, Terminals};
 use crate::saved_progress::{SavedProgress, StageStatus};
 use crate::suggestions::Suggestions;
 use crate::theme::{ColourMode, Glyphs, Shade, Theme};
@@ -72,7 +71,7 @@ pub enum Panel {
     /// The shell commands that a lesson has typed.
     Transcript,
     Lesson,
-    /// The `:` prompt, the SQL console or a shell. It takes all keys, so Tab skips it: it is not in [`Self::ALL`].
+    /// The `:` prompt or the terminals. It takes all keys, so Tab skips it: it is not in [`Self::ALL`].
     Console,
 }
 
@@ -339,15 +338,14 @@ pub struct View {
     pub shown_text_step: Option<usize>,
     /// Windows, the topmost last.
     pub windows: Vec<Box<dyn Window>>,
-    /// The statements that were run in the SQL console, the newest last, each once.
-    pub statements: Vec<String>,
     /// The lines that were entered at the prompt, the newest last, each once.
     pub commands: Vec<String>,
-    pub sql: SqlConsole,
-    /// Whether the console has the focus, but wasn't on the screen in the last frame.
-    pub is_console_displaced: bool,
-    /// The shells that are open.
-    pub shell: ShellPane,
+    pub terminals: Terminals,
+    /// Whether the console has the user's statements. It only does where there are no terminals: in the past, in exports
+    /// and for viewers.
+    pub shows_statements: bool,
+    /// Whether the user, or the presenter's screen, has asked for them. If None, they are shown while psql is in use.
+    pub wants_statements: Option<bool>,
     /// The answer to the last key.
     pub toast: Option<Toast>,
     /// The moment shown, while it is in the past.
@@ -357,8 +355,8 @@ pub struct View {
     pub latest_incidents: Vec<IncidentLog>,
     /// Whether the graph shows lag as time; else in bytes.
     pub lag_as_time: bool,
-    /// The step of the lesson that was the current one in the last frame, and whether it was the learner's turn.
-    pub last_frame_step: Option<(usize, bool)>,
+    /// The step of the lesson that was the current one in the last frame.
+    pub last_frame_step: Option<usize>,
     /// Whether the user has selected a node during that step.
     pub is_node_chosen: bool,
     /// When the key that is about to be handled was pressed, in milliseconds; None if it didn't come from the terminal.
@@ -448,18 +446,19 @@ impl View {
         match self.windows.last() {
             Some(window) => Some(window.name()),
             None if self.past.is_some() => Some("the past"),
-            None if self.has_sql_keys() => Some("the SQL console"),
+            None if self.focused_program(Program::Psql).is_some() => Some("psql"),
             None => None,
         }
     }
 
     /// Copies the selected group, node and panel from another view. A page has no panel for the lesson, and never a
-    /// shell.
+    /// terminal: it has the statements instead while psql is in use.
     pub fn copy_focus_from(&mut self, other: &Self) {
         self.group = other.group;
         self.node.clone_from(&other.node);
         self.recent.clone_from(&other.recent);
         self.is_trace_dismissed = other.is_trace_dismissed;
+        self.wants_statements = Some(other.terminals.shows_psql() && other.terminals.is_used_since_text);
 
         let is_chosen =
             !matches!(other.focus, Panel::Lesson | Panel::Console) && (other.zoom || other.focus != Panel::Cluster);
@@ -533,27 +532,19 @@ impl View {
             self.focus_what_lesson_mentions(lab);
         }
 
-        self.follow_step(model);
-        self.sync_shell_with_lesson(model, is_new_text);
-        self.zoom_for_full_screen_program();
-        self.sync_console(lab);
-    }
-
-    /// Notes a change of the lesson's step.
-    fn follow_step(&mut self, model: Model) {
-        let step = model
-            .shared
-            .script
-            .as_ref()
-            .map(|script| (script.at, script.current_step().is_some_and(|step| step.by_learner)));
-        let before = std::mem::replace(&mut self.last_frame_step, step);
-        if before == step {
-            return;
+        let step = model.shared.script.as_ref().map(|script| script.at);
+        if std::mem::replace(&mut self.last_frame_step, step) != step {
+            self.is_node_chosen = false;
         }
-
-        self.is_node_chosen = false;
-        let was_turn = before.is_some_and(|(_, is_turn)| is_turn);
-        self.follow_step_with_sql_console(model, was_turn, step.is_some_and(|(_, is_turn)| is_turn));
+        if self.past.is_none() && self.medium == Medium::Terminal {
+            self.wants_statements = None;
+            self.shows_statements = false;
+        } else {
+            self.shows_statements = self.wants_statements.unwrap_or_else(|| lab.shared.is_psql_in_use());
+        }
+        self.sync_terminals_with_lesson(model, is_new_text);
+        self.zoom_for_full_screen_program();
+        self.sync_terminals(lab);
     }
 
     /// Shows the group that a new text mentions, and the part that it points at, whatever was focused before.

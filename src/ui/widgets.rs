@@ -202,7 +202,7 @@ pub(super) fn draw_bottom_corner_note(buf: &mut Buffer, area: Rect, note: Line<'
     }
 }
 
-fn draw_note_on_border(buf: &mut Buffer, area: Rect, y: u16, note: Line<'_>) {
+pub(super) fn draw_note_on_border(buf: &mut Buffer, area: Rect, y: u16, note: Line<'_>) {
     let spans = note.spans.into_iter().map(|span| span.patch_style(note.style));
     let padded = [Span::raw(" ")].into_iter().chain(spans).chain([Span::raw(" ")]);
     let border = Rect {

@@ -51,7 +51,7 @@ pub(super) enum Retirement {
 
 enum SessionEnd {
     Lost(String),
-    /// The target has changed or is gone, or all writers end.
+    /// The target has changed or is gone, the client needs a new login, or all writers end.
     Cancelled,
 }
 
@@ -64,7 +64,8 @@ impl From<WireError> for SessionEnd {
 struct WriterSession {
     wire: Wire,
     insert: Insert,
-    level: CommitLevel,
+    level: Option<CommitLevel>,
+    login_level: Option<CommitLevel>,
     payload: usize,
     mix: Option<WriteMix>,
     /// The client's first number in this session, until the server has reported which earlier writes it has.
@@ -142,6 +143,7 @@ impl WriterClient {
     ) -> Result<WriterSession, SessionEnd> {
         let &WriterConfig {
             level,
+            login_level,
             payload_bytes: payload,
             mix,
             ..
@@ -149,9 +151,12 @@ impl WriterClient {
 
         self.shared.pending.record_state(self.number, ClientState::Connecting);
         let application = format!("replab writer {}", self.number);
-        let settings = [("synchronous_commit", level.word())];
         let work = async {
-            let mut wire = thread::log_in(target, &self.shared.password, &application, &settings).await?;
+            let mut wire = thread::log_in(target, &self.shared.password, &application).await?;
+            // After an option of the login, RESET wouldn't return to PostgreSQL's level.
+            if level.is_some() {
+                wire.set_synchronous_commit(level).await?;
+            }
             wire.prepare_write(mix).await?;
             Ok::<_, WireError>((wire, Insert::new(self.number, &"x".repeat(payload))?))
         };
@@ -173,6 +178,7 @@ impl WriterClient {
             wire,
             insert,
             level,
+            login_level,
             payload,
             mix,
             first,
@@ -255,6 +261,10 @@ impl WriterClient {
     }
 
     async fn apply_plan(&self, session: &mut WriterSession, plan: &WriterConfig) -> Result<(), SessionEnd> {
+        if session.login_level != plan.login_level {
+            session.wire.terminate().await;
+            return Err(SessionEnd::Cancelled);
+        }
         if session.payload != plan.payload_bytes {
             session.insert = Insert::new(self.number, &"x".repeat(plan.payload_bytes)).map_err(WireError::from)?;
             session.payload = plan.payload_bytes;
@@ -266,7 +276,7 @@ impl WriterClient {
 
         let WriterSession { wire, cancelled, .. } = session;
         let work = async {
-            wire.set_synchronous_commit(plan.level.word()).await?;
+            wire.set_synchronous_commit(plan.level).await?;
             wire.prepare_write(plan.mix).await
         };
         tokio::select! {
@@ -323,6 +333,9 @@ impl WriterClient {
         };
 
         self.record_burst_result(permit, outcome.ack);
+        if let Some(level) = outcome.level {
+            self.shared.pending.record_level(level);
+        }
         let message = outcome.diagnostic.map(|message| message.to_string());
         self.shared
             .pending

@@ -56,8 +56,10 @@ pub struct WriterConfig {
     pub clients: u32,
     /// Writes per second of all clients together; None: as fast as they are answered.
     pub rate: Option<f64>,
-    /// `synchronous_commit` of their sessions.
-    pub level: CommitLevel,
+    /// The `synchronous_commit` that their sessions set, if any.
+    pub level: Option<CommitLevel>,
+    /// That of their role or their database. They log in again when it changes.
+    pub login_level: Option<CommitLevel>,
     /// Finish what is in flight, then write only what [`Writers::request_write_burst`] asks for.
     pub paused: bool,
     /// Finish what is in flight, then write nothing at all, not even on command.
@@ -75,7 +77,8 @@ impl Default for WriterConfig {
             name: String::new(),
             clients: 0,
             rate: None,
-            level: CommitLevel::On,
+            level: None,
+            login_level: None,
             paused: false,
             held: false,
             payload_bytes: 32,
@@ -100,6 +103,8 @@ pub enum ClientState {
 /// What the writers report. `PendingWrites` come in order and are never dropped.
 #[derive(Clone, Debug, PartialEq)]
 pub enum WriterEvent {
+    /// The weakest level of the commits in each of the following `PendingWrites`.
+    CommitLevel(CommitLevel),
     /// What was tried and completed since the last event. A write never completes before it was tried.
     PendingWrites {
         /// Writes about to go out.

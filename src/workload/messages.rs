@@ -33,6 +33,7 @@ pub fn plan(plan: &messages::WriterPlan, target: Option<SocketAddr>) -> WriterCo
         clients: plan.clients,
         rate,
         level: plan.level,
+        login_level: plan.login_level,
         paused: plan.paused,
         held: plan.held,
         mix: plan.mix,
@@ -126,6 +127,7 @@ impl WriterMetrics {
                 self.commits += acked.map(|(range, _)| range.count()).sum::<u64>();
                 return vec![Msg::Tried(tried), Msg::Wrote(completed)];
             }
+            WriterEvent::CommitLevel(level) => return vec![Msg::CommitLevel(level)],
             WriterEvent::FirstAck(name) => {
                 if let Ok(node) = name.parse() {
                     return vec![Msg::FirstAck(node)];

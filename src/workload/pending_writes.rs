@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use replab_model::cluster::work::ledger::{Ack, IdRange};
+use replab_model::vocabulary::terms::CommitLevel;
 use replab_model::{WriteId, lock_ignoring_poison};
 use tokio::sync::Notify;
 
@@ -49,6 +50,9 @@ struct WriteBatch {
     dirty: bool,
     tried: Vec<IdRange>,
     completed: Vec<(IdRange, Ack)>,
+    /// The weakest level of the commits in `completed`, and the last one that was reported.
+    weakest_level: Option<CommitLevel>,
+    reported_level: Option<CommitLevel>,
     slots: Vec<ClientSlot>,
     first_client: u32,
     in_flight: usize,
@@ -90,6 +94,8 @@ impl PendingWrites {
             dirty: false,
             tried: Vec::new(),
             completed: Vec::new(),
+            weakest_level: None,
+            reported_level: None,
             slots: Vec::new(),
             first_client,
             in_flight: 0,
@@ -128,6 +134,12 @@ impl PendingWrites {
         batch.record_attempt(id, now);
         self.mark_dirty_and_notify(&mut batch);
         true
+    }
+
+    /// Records the level of an acknowledged commit, right before its outcome.
+    pub(super) fn record_level(&self, level: CommitLevel) {
+        let mut batch = self.lock_batch();
+        batch.weakest_level = Some(batch.weakest_level.map_or(level, |weakest| weakest.min(level)));
     }
 
     pub(super) fn record_outcome(&self, id: WriteId, ack: Ack, message: Option<String>, now: Instant) {
@@ -276,6 +288,11 @@ impl WriteBatch {
         self.dirty = false;
 
         let mut events = Vec::new();
+        if let Some(level) = self.weakest_level.take()
+            && self.reported_level.replace(level) != Some(level)
+        {
+            events.push(WriterEvent::CommitLevel(level));
+        }
         if !self.tried.is_empty() || !self.completed.is_empty() {
             let tried = std::mem::take(&mut self.tried);
             let completed = std::mem::take(&mut self.completed);

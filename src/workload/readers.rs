@@ -210,7 +210,7 @@ impl ReaderConnections {
             Entry::Vacant(entry) => entry,
         };
         let work = async {
-            let mut wire = log_in(address, &self.password, &self.application, &[]).await?;
+            let mut wire = log_in(address, &self.password, &self.application).await?;
             wire.prepare_read().await.map(|()| wire)
         };
 

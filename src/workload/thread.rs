@@ -49,19 +49,14 @@ impl<P: Default + PartialEq> ClientThread<P> {
 }
 
 /// Logs in as `replab_writer`.
-pub(super) async fn log_in(
-    address: SocketAddr,
-    password: &Secret,
-    application: &str,
-    settings: &[(&str, &str)],
-) -> Result<Wire, WireError> {
+pub(super) async fn log_in(address: SocketAddr, password: &Secret, application: &str) -> Result<Wire, WireError> {
     Wire::connect(&Login {
         address,
         user: WRITER_ROLE,
         password,
         database: DATABASE,
         application,
-        settings,
+        settings: &[],
     })
     .await
 }

@@ -375,12 +375,13 @@ fn one_notes_terminal_follows_a_whole_class() {
     notes.until_text(&fill(phrases::CLASS_SCHEDULE, &["1", "2", "0", "0", "20"]));
     class.until_text(phrases::SPACE_CONTINUES);
     notes.keys("i");
-    notes.until_text(&fill(phrases::PROJECTOR_SHOWS, &[phrases::SQL_OVERLAY]));
-    notes.keys("SELECT 40 + 2 AS total");
+    notes.until_text(&fill(phrases::PROJECTOR_SHOWS, &["psql"]));
+    class.until_text("lab@p=");
+    notes.keys("SELECT 40 + 2 AS total;");
     class.until_text("AS total");
     notes.keys("\r");
     class.until("the answer as a table", |s| {
-        (s.contains("\ntotal") && s.contains("\n42")).then_some(())
+        (s.contains("\n total") && s.contains("\n    42")).then_some(())
     });
     notes.keys("\x1b");
     notes.until_text(&notes_at(0).state);

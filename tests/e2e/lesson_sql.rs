@@ -159,3 +159,23 @@ fn consent_is_not_advised_for_a_lessons_own_sql() {
         "{text}"
     );
 }
+
+#[lab_test(ci)]
+fn the_sql_command_keeps_rows_after_a_notice_and_the_details_of_an_error() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let _lab = BackgroundLab::start(&env, &["--standbys", "0"]);
+    let run = |option: &str, sql: &str| env.replab(&["do", option, &format!("sql p {sql}")]).output().unwrap();
+
+    let loud =
+        "CREATE FUNCTION loud(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RAISE NOTICE ''seen''; RETURN n; END'";
+    assert!(run("--quiet", loud).status.success());
+    let reply = run("--json", "SELECT loud(n) FROM generate_series(1, 3) n").stdout;
+    let reply: serde_json::Value = serde_json::from_slice(&reply).unwrap();
+    assert_eq!(reply["rows"], serde_json::json!([["loud"], ["1"], ["2"], ["3"]]));
+
+    let error = "DO 'BEGIN RAISE ''no'' USING DETAIL = ''de'' || ''tail1'', HINT = ''hi'' || ''nt1''; END'";
+    let text = printed(&run("--quiet", error));
+    assert!(text.contains("detail1") && text.contains("hint1"), "{text}");
+}

@@ -48,8 +48,8 @@ const OTHER_USES: [(&str, bool); 12] = [
         true,
     ),
     ("sql p SELECT subconninfo FROM pg_subscription", true),
-    ("watch SELECT 'a-zq7x'", true),
-    ("sql p SELECT 'a-zq7x'::int", false),
+    ("watch SELECT 'password=a-zq7x'", true),
+    ("sql p SELECT 'password=a-zq7x'::int", false),
     ("sql p ALTER ROLE app PASSWORD \"l-zq7x\"", false),
     ("set primary_conninfo 'host=p password=m-zq7x' on p", true),
     (
@@ -158,4 +158,27 @@ fn typed_passwords_reach_only_their_server() {
         let leak = text.lines().find(|line| line.contains(MARK));
         assert_eq!(leak, None, "{source}");
     }
+}
+
+#[lab_test(ci)]
+fn data_that_looks_like_a_password_stays_as_it_is() {
+    let Some(env) = TestEnv::on(Backend::Process) else {
+        return;
+    };
+    let recording = env.path().join("lab.replab").display().to_string();
+    let mut lab = BackgroundLab::start(&env, &["--standbys", "0", "--record", &recording]);
+    let run = |words: &[&str]| String::from_utf8(env.replab(words).output().unwrap().stdout).unwrap();
+
+    run(&["do", "sql p CREATE ROLE app PASSWORD '1234'"]);
+    let query = "SELECT 1234 + 0.50, 'user:42:cart:items:count', count(*)";
+    let printed = run(&["do", "--quiet", &format!("sql p {query}")]);
+    let values: Vec<&str> = printed.lines().last().unwrap().split_whitespace().collect();
+    assert_eq!(values, ["1234.50", "user:42:cart:items:count", "1"]);
+
+    lab.terminate(Signal::TERM);
+    let scenario = run(&["export", &recording, "--scenario", "-"]);
+    assert!(
+        scenario.contains(query) && scenario.contains("PASSWORD 'hidden_password_1'"),
+        "{scenario}"
+    );
 }

@@ -14,6 +14,8 @@ pub mod learner;
 pub mod lecture;
 mod leftovers;
 mod lessons;
+mod psql;
+mod psql_rights;
 mod rehearsal;
 mod repair_test;
 mod sandboxes;

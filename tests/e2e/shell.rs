@@ -270,7 +270,7 @@ fn vi_nano_and_psql_open_an_editor_in_a_container() {
     terminal.keys("vi note && nano note && echo lines=$(grep -c SELECT note)\r");
     terminal.until_text("lines=2");
     terminal.keys("psql\r");
-    terminal.until_text("lab=#");
+    terminal.until_text("lab@p=#");
     terminal.keys("\\e\r");
     terminal.until_text("  42");
     lab.terminate(Signal::TERM);

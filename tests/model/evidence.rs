@@ -14,13 +14,14 @@ use replab_model::lessons::script::{HighlightTarget, Script, Step, StepKind};
 use replab_scenario::SHIPPED;
 use replab_scenario::course::BUILT_IN;
 use replab_ui::input::keys::Key;
-use replab_ui::panels::shell::ShellScreen;
+use replab_ui::panels::terminal::Program;
 use replab_ui::saved_progress::StageStatus;
 use replab_ui::{Panel, View, render_and_report};
 
 use crate::read_along::{check_lessons, read_along};
 use crate::screens::{picture, press, text, view};
 use crate::support::phrases;
+use crate::support::screen::enter_terminal;
 use crate::turn_keys::named_keys_do_the_turn;
 
 const SMALL: (u16, u16) = (80, 24);
@@ -161,14 +162,14 @@ fn check_screens_by_hand(name: &str, stops: &[(usize, Lab)]) -> Vec<String> {
                 && highlights.iter().all(is_about_node);
             let is_work = script.is_learners_turn() || script.steps[*at].kind_name() == "task";
             script.transcript.clear();
-            script.learner.shells = view.shell.screens.len();
+            script.learner.shells = view.terminals.all.len();
 
             view.sync_with_lesson(&lab);
             let model = lab.group_at(view.group);
             let shells = lab.shared.script.as_ref().unwrap().shells_of_step(model);
             let (buffer, omissions) = render_and_report(&lab, &view);
             let screen = text(&buffer);
-            let lacks_output = needs_output && !view.shell.screens.is_empty() && !screen.contains(phrases::SHELL_TITLE);
+            let lacks_output = needs_output && !view.terminals.all.is_empty() && !screen.contains(phrases::SHELL_TITLE);
             // A text with commands to try is about the shell.
             if !is_work && shells.is_empty() && (omissions != replab_ui::Omissions::default() || lacks_output) {
                 faults.push(format!("{name}-{at:03} by hand: {omissions:?}\n{screen}"));
@@ -176,8 +177,7 @@ fn check_screens_by_hand(name: &str, stops: &[(usize, Lab)]) -> Vec<String> {
 
             if is_work || !shells.is_empty() {
                 let node = shells.first().unwrap_or(&model.nodes[0].name);
-                view.shell.screens.push(ShellScreen::new(node.clone()));
-                view.enter_shell(node.clone());
+                enter_terminal(&mut view, &lab, Program::Shell, node, "");
             }
         }
     }

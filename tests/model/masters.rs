@@ -19,10 +19,11 @@ use replab_model::cluster::symptom::Symptom;
 use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
 use replab_ui::View;
 use replab_ui::input::keys::{Intent, Key, KeyInput};
-use replab_ui::panels::shell::ShellScreen;
+use replab_ui::panels::terminal::Program;
 
 use crate::screens::{picture, press, view};
 use crate::support::journal::{HasJournal as _, accepted, finding, refusal_of, result_of};
+use crate::support::screen::enter_terminal;
 use crate::support::simulated::{Lab, journals, name, sample, standby};
 
 fn masters(count: usize, standbys: usize) -> Lab {
@@ -818,8 +819,7 @@ fn the_key_for_the_next_shell_reaches_every_primary() {
     let mut node = name("a");
     let mut visited = Vec::new();
     for _ in 0..3 {
-        view.shell.screens.push(ShellScreen::new(node.clone()));
-        view.enter_shell(node);
+        enter_terminal(&mut view, &lab, Program::Shell, &node, "");
         let screen = picture(&lab, &view, (120, 30));
         node = name(&screen.split_once("F2 shell on ").unwrap().1[..1]);
         visited.push(node.to_string());
@@ -827,9 +827,8 @@ fn the_key_for_the_next_shell_reaches_every_primary() {
     assert_eq!(visited, ["b", "c", "a"]);
 }
 
-/// The keys for rule and writer are for the group shown.
 #[test]
-fn a_learner_goes_to_the_group_first() {
+fn a_turn_in_psql_names_the_primary_of_its_group() {
     let lab = masters(2, 1);
     let command = "sync first 1 (b1) in b".parse().unwrap();
     let action = Step {
@@ -849,15 +848,14 @@ fn a_learner_goes_to_the_group_first() {
     let asks = |group| {
         let mut model = lab.model.clone();
         model.shared.script = Some(script.clone());
-        // Elsewhere, the turn asks for the real command.
         let mut view = View { group, ..view() };
         press(&mut view, &model, Key::Char('i'));
         picture(&model, &view, (250, 45))
     };
     let elsewhere = asks(0);
     let there = asks(1);
-    assert!(elsewhere.contains("select a server in group b"), "{elsewhere}");
-    assert!(there.contains("press S, or type :sync"), "{there}");
+    assert!(elsewhere.contains("psql on b (F2 goes"), "{elsewhere}");
+    assert!(there.contains("psql on b: ALTER SYSTEM"), "{there}");
 }
 
 #[test]

@@ -15,11 +15,12 @@ use replab_model::cluster::symptom::Symptom;
 use replab_model::commands::admit::check_admission;
 use replab_report::Report;
 use replab_ui::input::keys::{Intent, Key};
-use replab_ui::panels::shell::ShellScreen;
+use replab_ui::panels::terminal::Program;
 use replab_ui::view::Panel;
 
 use crate::screens::press;
 use crate::support::journal::HasJournal as _;
+use crate::support::screen::enter_terminal;
 use crate::support::screen::{at_panel, picture, view};
 use crate::support::simulated::{Lab, journals, name, primary_with_rule, sample, sender, standby};
 
@@ -157,8 +158,7 @@ fn small_panel_shows_the_broken_member_first() {
     end_service(&mut lab, Service::Patroni(name("s2")));
     let mut view = view();
     view.focus_on(Panel::Patroni);
-    view.shell.screens.push(ShellScreen::new(name("p")));
-    view.enter_shell(name("p"));
+    enter_terminal(&mut view, &lab.model, Program::Shell, &name("p"), "");
 
     let screen = picture(&lab.model, &view, (80, 19));
     assert!(screen.contains("s2    down") && screen.contains("▼ 2 more"), "{screen}");

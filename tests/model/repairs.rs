@@ -149,11 +149,8 @@ fn every_place_says_what_a_rejoin_discards_and_saves_it_first() {
 
     let dialog = confirmation_warning(model, &"rejoin p".parse().unwrap());
     let key_line = |lab: &Lab| {
-        picture(&lab.model, &view(), (120, 30))
-            .lines()
-            .last()
-            .unwrap()
-            .to_owned()
+        let screen = picture(&lab.model, &view(), (189, 30));
+        screen.rsplit_once("q quit").unwrap().1.to_owned()
     };
     assert!(!key_line(&lab).contains("rejoin"), "{}", key_line(&lab));
     lab.command("heal");
@@ -165,11 +162,7 @@ fn every_place_says_what_a_rejoin_discards_and_saves_it_first() {
 
     lab.command_ok(&why.lab_command.unwrap().to_string());
     assert_eq!(first_advice(&lab), "rejoin p");
-    assert!(
-        key_line(&lab).contains("rejoin, losing writes  Y "),
-        "{}",
-        key_line(&lab)
-    );
+    assert!(key_line(&lab).contains("rejoin, losing writes"), "{}", key_line(&lab));
 }
 
 #[test]

@@ -134,19 +134,14 @@ fn the_solution_of_lesson_20_shows_the_positions_of_both_standbys() {
 }
 
 #[test]
-fn the_sql_window_runs_a_statement_on_the_other_groups_primary() {
+fn psql_can_go_to_the_other_groups_primary() {
     let (_, lab) = read_along("38-publication-and-subscription").swap_remove(0);
     let mut view = view();
-    for key in [Key::Char('i'), Key::Tab]
-        .into_iter()
-        .chain("SELECT 1".chars().map(Key::Char))
-    {
+    for key in [Key::Char('i'), Key::F2] {
         press(&mut view, &lab, key);
     }
-
-    let command = "sql b SELECT 1".parse().unwrap();
-    assert!(replab_model::commands::routing::would_accept(&lab, &command));
-    assert_eq!(press(&mut view, &lab, Key::Enter), [Intent::Command(command)]);
+    view.sync_with_lesson(&lab);
+    assert_eq!((view.focused_terminal().unwrap().node.as_str(), view.group), ("b", 1));
 }
 
 #[test]

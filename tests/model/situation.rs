@@ -217,9 +217,9 @@ fn unfinished_failover() -> (Story, OpId) {
     (story, id)
 }
 
-/// At 80 columns, the keys for repairs may leave no room for it.
+/// On a narrower screen, the keys for repairs may leave no room for it. On a wider one, it is among the main keys.
 fn is_verify_suggested(story: &Story) -> bool {
-    picture(&story.lab.model, &view(), (100, 24)).contains("v verify")
+    picture(&story.lab.model, &view(), (109, 24)).contains("v verify")
 }
 
 #[test]

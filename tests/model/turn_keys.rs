@@ -3,8 +3,10 @@
 use replab_model::Lab;
 use replab_ui::View;
 use replab_ui::input::keys::{Intent, Key};
+use replab_ui::panels::terminal::Program;
 use replab_ui::windows::confirm::ConfirmWindow;
 
+use crate::readable::words;
 use crate::screens::{picture, press, view};
 
 /// Follows the instruction on the screen: selects the node, presses the key, and accepts what its window offers.
@@ -40,7 +42,13 @@ pub fn named_keys_do_the_turn(lab: &Lab) -> bool {
         assert_eq!(keys, [Key::Char('$')]);
         keys = typed;
     }
-    keys.extend(wanted.sql().map(|_| Key::Up));
+    if let Some(sql) = wanted.sql().filter(|_| keys == [Key::Char('i')]) {
+        press(&mut view, lab, Key::Char('i'));
+        let is_on_its_node = view
+            .focused_program(Program::Psql)
+            .is_some_and(|psql| psql.node == sql.node);
+        return is_on_its_node && words(&instruction(&view)).contains(&words(&sql.text));
+    }
     let mut intents: Vec<Intent> = keys.into_iter().flat_map(|key| press(&mut view, lab, key)).collect();
     for _ in ["the key's window", "a confirmation"] {
         if intents.is_empty() {

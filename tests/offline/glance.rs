@@ -319,7 +319,8 @@ fn the_timeline_and_the_numbers_are_about_all_primaries() {
 
     let rate = screen.split_once("/s ").unwrap().0.rsplit(' ').next().unwrap();
     assert!((50..=70).contains(&rate.parse::<u32>().unwrap()), "{screen}");
-    assert!(!last_screen("conflict", |_| true).contains("failover"));
+    let conflict = last_screen("conflict", |_| true);
+    assert!(!conflict.contains("a failover would"), "{conflict}");
 }
 
 #[test]

@@ -571,12 +571,12 @@ async fn traffic_is_counted(mut harness: Harness) {
         harness.until_true("their return", |m| acked(m) == done + 10).await;
     }
 
-    // A write is Bind, Execute and Sync; its answer BindComplete, CommandComplete and ReadyForQuery.
+    // A write is Bind, Execute and Sync; its answer BindComplete, DataRow, CommandComplete and ReadyForQuery.
     let more = |m: Model, i: usize| counted(m).unwrap()[i] - before[i];
     harness
-        .until_true("40 round trips", |m| more(m, 1) >= 240 && more(m, 2) >= 40)
+        .until_true("40 round trips", |m| more(m, 1) >= 280 && more(m, 2) >= 40)
         .await;
-    assert_eq!([more(harness.model(), 1), more(harness.model(), 2)], [240, 40]);
+    assert_eq!([more(harness.model(), 1), more(harness.model(), 2)], [280, 40]);
     let ended = client_traffic(harness.model());
     let bytes = more(harness.model(), 0);
     let of = |now: u64, then: u64| now - then;

@@ -17,6 +17,7 @@ mod archive;
 mod by_hand;
 mod causes;
 mod checks;
+mod commit_level;
 mod data_loss;
 mod detection;
 mod docker_runtime;

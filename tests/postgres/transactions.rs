@@ -5,6 +5,7 @@ mod random;
 use replab_model::cluster::failover::transactions::TransactionCount;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
+use replab_model::cluster::nodes::session_waits::SessionWait;
 use replab_model::cluster::nodes::statements::StatementState;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::commands::admit::confirmation_warning;
@@ -106,7 +107,8 @@ async fn lost_transactions_are_listed_with_their_statements(mut harness: Harness
     let origin = replab_model::cluster::command::CommandOrigin::User;
     let command = format!("sql p {blocked}").parse().unwrap();
     harness.session.submit(command, origin).unwrap();
-    let is_blocked = |model: Model| model.is_waiting_for_standby(model.shared.statements.back().unwrap());
+    let is_blocked =
+        |model: Model| model.wait_of_statement(model.shared.statements.back().unwrap()) == Some(SessionWait::Standby);
     harness.until_true("the blocked commit", is_blocked).await;
 
     harness.command("kill p").await;

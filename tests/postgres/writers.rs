@@ -168,8 +168,8 @@ async fn command_complete_reaches_a_terminated_waiter() {
     }
 
     assert!(
-        tags.starts_with("2CN"),
-        "BindComplete, CommandComplete, WARNING: {tags}"
+        tags.starts_with("2DCN"),
+        "BindComplete, DataRow, CommandComplete, WARNING: {tags}"
     );
     assert!(!tags.contains('Z'));
 }
@@ -205,7 +205,8 @@ impl WriterTotals {
                 }
             }
             WriterEvent::InFlight(waiting) => self.waiting = waiting,
-            WriterEvent::FirstAck(_) | WriterEvent::Burst(_) | WriterEvent::Marked(_) => {}
+            WriterEvent::FirstAck(_) | WriterEvent::Burst(_) | WriterEvent::Marked(_) | WriterEvent::CommitLevel(_) => {
+            }
             WriterEvent::Clients(states) => self.states.extend(states),
             WriterEvent::ServerMessage(reported) => self.reported.push(reported),
             WriterEvent::Latency(latency) => self.latencies += latency.count,
@@ -294,13 +295,13 @@ async fn ledger_agrees_with_psql() {
     let p = lab.primary("p", &[]).await;
     let mut desk = WriterHarness::open(&lab);
     desk.writers.set_plan(WriterConfig {
-        level: CommitLevel::Off,
+        level: Some(CommitLevel::Off),
         ..plan(&p, 8)
     });
     desk.until("5000 writes", |seen| seen.completed.len() > 5_000).await;
     desk.writers.set_plan(WriterConfig {
         payload_bytes: 5_000,
-        level: CommitLevel::Local,
+        level: Some(CommitLevel::Local),
         ..plan(&p, 3)
     });
 
@@ -443,7 +444,7 @@ async fn rates_are_kept_and_stopping_ends_a_blocked_client() {
         let began = Instant::now();
         desk.writers.set_plan(WriterConfig {
             rate: Some(rate),
-            level: CommitLevel::Off,
+            level: Some(CommitLevel::Off),
             ..plan(&p, clients)
         });
         desk.until("two seconds of writes", |seen| seen.tried.len() as f64 >= 2.0 * rate)
@@ -470,7 +471,7 @@ async fn nothing_is_lost_while_events_are_not_consumed() {
     let (tx, events) = mpsc::channel(1);
     let writers = Writers::spawn(lab.passwords.writer.clone(), 1, tx).unwrap();
     writers.set_plan(WriterConfig {
-        level: CommitLevel::Off,
+        level: Some(CommitLevel::Off),
         ..plan(&p, 2)
     });
     let rows = || p.psql("select count(*) from replab.writes").parse::<u64>().unwrap();

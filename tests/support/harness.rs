@@ -644,7 +644,8 @@ impl Harness {
         let lab = self.session.lab.shared.lab.clone();
         let mode = RunMode::silent();
         let mut ended: signals::ShutdownSignal = Box::pin(std::future::pending());
-        let played = tokio::time::timeout(DEADLINE, headless::run_lab_to_end(self.session, &mode, &mut ended)).await;
+        let run = Box::pin(headless::run_lab_to_end(self.session, &mode, &mut ended));
+        let played = tokio::time::timeout(DEADLINE, run).await;
         let code = played.expect("it comes to an end").unwrap();
         Self::assert_no_leftovers(self.env, lab).await;
         code

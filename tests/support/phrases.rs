@@ -216,15 +216,17 @@ phrases! {
         SHELL_SHOWS_COMMANDS = "for a shell, which shows";
         LAB_DOES_IT = "Space: the lab does it";
         WRONG_SHELL = "this is {}'s shell";
-        FIX_OFFER_IN_SHELL = "After Ctrl-] or F12, Y shows a fix";
+        FIX_OFFER_IN_SHELL = "After Esc, Y shows a fix";
     }
-    "src/ui/panels/shell.rs" {
+    "src/ui/panels/terminal/render.rs" {
         SHELL_TITLE = "Shell on";
-        LEAVE_SHELL = "Ctrl-] or F12 leaves";
+        PSQL_TITLE = "psql on {}";
+        LEAVE_SHELL = "Esc lab keys";
         HIDE_SHELL = "Esc hides";
-        CLEAR_LINE = "Ctrl-C clears the line";
-        SPACE_CONTINUES_IN_SHELL = "Space continues";
-        ANSWER_KEYS_IN_SHELL = "1-9 answer";
+        START_AGAIN = "Enter starts it again";
+        DISCONNECTED = "disconnected";
+        WAITING_FOR_LOCK = "waiting for a lock";
+        ANSWER_KEYS_IN_SHELL = "1-9 answers";
     }
     "src/ui/panels/topology/wal_bars/server.rs" {
         PRIMARY_BAR = "newest WAL";
@@ -260,6 +262,7 @@ phrases! {
         RESUME_LESSON = "Resume the lesson?";
         GIVE_UP = "Give up this task?";
         LESSON_ASKS_FOR = "The lesson asks for";
+        SHELL_WARNING = "left functions";
         CONFIRMATION_OVERLAY = "a question";
     }
     "src/ui/windows/contents.rs" {
@@ -273,17 +276,14 @@ phrases! {
     "src/ui/windows/share.rs" {
         STOP_SHARING = "stops sharing";
     }
-    "src/ui/view.rs" {
-        SQL_OVERLAY = "the SQL console";
-    }
-    "src/ui/panels/console/sql.rs" {
-        SQL_KEYS = "other node";
-    }
     "tests/diagnostics/what-runs.txt" {
         S1_NEEDS_THAW = "s1 is frozen; `thaw s1` first";
     }
     "tests/model/screens/snapshots/model__screens__shell__lesson_80x24.snap" {
         FOCUSED_SHELL = "▸Shell on ";
+    }
+    "tests/model/screens/snapshots/model__screens__console__two_in_task_80x24.snap" {
+        FOCUSED_PSQL = "▸psql on ";
     }
     "tests/model/snapshots/model__patroni__patroni_160x45.snap" {
         NODES_UP = "nodes are up";

@@ -5,8 +5,9 @@
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::buffer::Buffer;
-use replab_model::Lab;
 use replab_model::lessons::script::{Script, StepKind, StepProgress, StepResult};
+use replab_model::{Lab, NodeName};
+use replab_ui::panels::terminal::{Placement, Program, RunState, TerminalRequest};
 use replab_ui::view::{Panel, View};
 use replab_ui::{ColourMode, Shade};
 
@@ -18,6 +19,28 @@ pub fn at_panel(panel: Panel) -> View {
     let mut view = view();
     view.focus_on(panel);
     view
+}
+
+/// Gives the keys to a terminal in which the program runs, fits it to the view's size, and lets it print this.
+pub fn enter_terminal(view: &mut View, lab: &Lab, program: Program, node: &NodeName, output: &str) {
+    let request = TerminalRequest {
+        program,
+        node: node.clone(),
+        placement: Placement::Instead,
+    };
+    view.open_terminal(request, lab.group_at(view.group));
+    print_in_terminal(view, lab, output);
+}
+
+/// Lets the program of the terminal that has the keys print this.
+pub fn print_in_terminal(view: &mut View, lab: &Lab, output: &str) {
+    for (id, size) in view.terminal_sizes(lab) {
+        view.terminals.get_mut(id).unwrap().emulator.resize(size);
+    }
+    let id = view.focused_terminal().unwrap().id;
+    let terminal = view.terminals.get_mut(id).unwrap();
+    terminal.state = RunState::Running;
+    terminal.emulator.process_output(output.as_bytes());
 }
 
 pub fn buffer(lab: &Lab, view: &View, (width, height): (u16, u16)) -> Buffer {

@@ -326,5 +326,6 @@ pub fn waiting(n: i32, age_ms: i64) -> WaitingCommit {
         age_us: age_ms * 1_000,
         application: format!("replab writer {n}"),
         query: "INSERT".into(),
+        xid: None,
     }
 }

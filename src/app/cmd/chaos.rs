@@ -321,7 +321,7 @@ impl<'a> ChaosRun<'a> {
         // guarantee.
         for command in [
             RuleCommand::Sync(round.rule).into(),
-            WorkloadCommand::Commit(round.level).into(),
+            WorkloadCommand::Commit(Some(round.level)).into(),
             WorkloadCommand::Resume.into(),
         ] {
             let report = self.run_command(&command).await?;

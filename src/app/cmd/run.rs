@@ -257,6 +257,8 @@ pub(crate) async fn run_psql(lab: Option<&str>, node: Option<&str>, arguments: &
         ]);
     }
 
+    // A lab's statements and passwords don't belong in the user's own history.
+    variables.push(("PSQL_HISTORY".to_owned(), "/dev/null".to_owned()));
     let argv = [&["psql".to_owned()], arguments].concat();
     run_program(environment::command(&argv, &variables, None)).await
 }

@@ -9,7 +9,7 @@ use replab_ui::input::keys;
 use crate::app::cmd::status::format_status;
 use crate::app::print::{print, print_json, print_message};
 use crate::app::signals;
-use crate::app::socket::{Reply, SocketAction};
+use crate::app::socket::{Reply, SocketAction, consent};
 use crate::app::socket_client::{LabEnded, send_command_unless_lab_ends};
 use crate::cli::{GlobalOptions, UsageError, exit};
 
@@ -31,7 +31,17 @@ pub(crate) async fn run(common: &GlobalOptions, lab: Option<&str>, mut text: Str
         .map_err(|why| UsageError(format!("{}: {why}", escape_control_chars(&text))))?;
 
     let mut shutdown = signals::install_shutdown_handlers();
-    match signals::run_until_shutdown(send_command_unless_lab_ends(lab, text), &mut shutdown).await? {
+    let sent = async {
+        let answer = send_command_unless_lab_ends(lab, text.clone()).await?;
+        let needs_consent = answer
+            .as_ref()
+            .is_ok_and(|reply| reply.error == Some(consent::refusal()));
+        if needs_consent && consent::give_or_ask(common, lab).await? {
+            return send_command_unless_lab_ends(lab, text).await;
+        }
+        Ok(answer)
+    };
+    match signals::run_until_shutdown(sent, &mut shutdown).await? {
         Ok(reply) => print_reply(common, &reply),
         Err(LabEnded { lab }) => {
             print_message(&format!("lab {lab} ended before the command finished"))?;

@@ -9,19 +9,37 @@ use color_eyre::eyre::{Result, bail};
 use edit::Editor;
 use replab_model::{NodeName, escape_control_chars, lock_ignoring_poison};
 use replab_runtime::{ShellInput, ShellOutput};
+use replab_ui::panels::terminal::Program;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::process::Signal;
 use tokio::sync::mpsc;
 
 use crate::app::signals::{self, SignalListener};
-use crate::app::socket::ShellRequest;
+use crate::app::socket::{ShellRequest, consent};
 use crate::app::socket_client::{ShellConnection, open_shell};
 use crate::cli::{EarlyExit, GlobalOptions, ShellArgs, UsageError, exit};
 
+/// The lab's pane runs `replab shell` with the name of the wanted program in this variable.
+pub(crate) const PANE_VARIABLE: &str = "REPLAB_PANE";
+
 /// Runs the shell, and returns its exit code.
-pub(crate) async fn run(common: &GlobalOptions, ShellArgs { node, lab, edit, argv }: ShellArgs) -> Result<u8> {
+pub(crate) async fn run(common: &GlobalOptions, args: ShellArgs) -> Result<u8> {
     common.refuse_if_read_only("a shell can change anything on its node")?;
+    let ended = run_once(args.clone()).await;
+    let needs_consent = ended
+        .as_ref()
+        .is_err_and(|why| format!("{why:#}").contains(&consent::refusal()));
+    if needs_consent {
+        let mut shutdown = signals::install_shutdown_handlers();
+        if signals::run_until_shutdown(consent::give_or_ask(common, args.lab.as_deref()), &mut shutdown).await? {
+            return run_once(args).await;
+        }
+    }
+    ended
+}
+
+async fn run_once(ShellArgs { node, lab, edit, argv }: ShellArgs) -> Result<u8> {
     let node = NodeName::parse_reference(&node).map_err(|why| UsageError(escape_control_chars(&format!("{why}"))))?;
     if let Some(file) = edit {
         return Editor::new(lab, node).edit(&file).await.map(|()| exit::OK);
@@ -47,6 +65,7 @@ pub(crate) async fn run(common: &GlobalOptions, ShellArgs { node, lab, edit, arg
             argv,
             env,
             terminal,
+            pane: pane_program(),
         };
         let shell = open_shell(lab.as_deref(), request).await?;
         editor.lab = Some(shell.connection.lab.clone());
@@ -58,6 +77,13 @@ pub(crate) async fn run(common: &GlobalOptions, ShellArgs { node, lab, edit, arg
         attach(shell, has_terminal.then_some(resized), &editor).await
     };
     signals::run_until_shutdown(attached, &mut shutdown).await
+}
+
+fn pane_program() -> Option<Program> {
+    let name = std::env::var(PANE_VARIABLE).ok()?;
+    [Program::Psql, Program::Shell]
+        .into_iter()
+        .find(|program| program.name() == name)
 }
 
 fn terminal_size() -> (u16, u16) {

@@ -9,6 +9,7 @@ use replab_model::cluster::command::ShellCommand;
 use replab_model::commands::admit;
 use replab_model::{Lab, NodeName};
 use replab_runtime::{Shell, ShellOutput, ShellSpec};
+use replab_ui::panels::terminal::Program;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncWriteExt as _};
 use tokio::net::unix::OwnedWriteHalf;
@@ -28,18 +29,22 @@ pub(crate) struct ShellRequest {
     pub env: Vec<(String, String)>,
     /// The columns and rows of the client's terminal; None for pipes.
     pub terminal: Option<(u16, u16)>,
+    /// What to run, if the client is a terminal on the lab's own screen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pane: Option<Program>,
 }
 
 /// Opens the shell if the command `shell` could run on that node now. The shell is sent to `opened`, and `request` is
-/// answered with its banner or with the error. Returns false if the lab refused it.
+/// answered with its banner or with the error. Returns whether the user can now change the cluster unseen.
 pub(crate) fn open_requested_shell(
     lab: &Lab,
     context: &Arc<Context>,
     ShellRequest {
         node,
         argv,
-        env,
+        mut env,
         terminal,
+        pane,
     }: ShellRequest,
     opened: mpsc::Sender<Shell>,
     request: PendingRequest,
@@ -64,17 +69,37 @@ pub(crate) fn open_requested_shell(
     }
 
     let context = Arc::clone(context);
-    let banner = if argv.is_empty() && terminal.is_some() {
+    let is_psql = pane == Some(Program::Psql);
+    let is_limited = lab.shared.limits_learner_sql();
+    let is_recorded = is_psql && context.can_record_psql();
+    let banner = if is_psql {
+        replab_drive::psql_banner(&context, is_limited)
+    } else if argv.is_empty() && terminal.is_some() {
         replab_drive::shell_banner(&context, &node)
     } else {
         Vec::new()
     };
+    if pane.is_some() {
+        // See `runtime/psqlrc`.
+        env.push(("REPLAB_IN_PANE".to_owned(), "1".to_owned()));
+    }
 
     tokio::spawn(async move {
         let spec = ShellSpec { argv, env, terminal };
-        match replab_drive::open_shell(&context, &node, spec.clone()).await {
-            Ok(shell) => {
-                let shell = context.shell_activity.follow(node, shell, &spec);
+        let started = if is_psql {
+            replab_drive::open_psql(&context, &node, is_limited, spec.clone()).await
+        } else {
+            replab_drive::open_shell(&context, &node, spec.clone()).await
+        };
+
+        match started {
+            Ok(mut shell) => {
+                if pane.is_some() {
+                    replab_drive::watch_locks(&context, node.clone(), &shell);
+                }
+                if !is_recorded {
+                    shell = context.shell_activity.follow(node, shell, &spec);
+                }
                 let _ = opened.send(shell).await;
                 request.answer(Reply {
                     journal: banner,
@@ -84,7 +109,7 @@ pub(crate) fn open_requested_shell(
             Err(why) => request.answer(Reply::failed(why.to_string())),
         }
     });
-    true
+    !is_recorded
 }
 
 /// Copies both directions until the shell ends or the client leaves.

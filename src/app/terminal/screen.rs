@@ -8,7 +8,7 @@ use std::time::Instant;
 use color_eyre::eyre::{Result, WrapErr};
 use crossterm::clipboard::CopyToClipboard;
 use crossterm::cursor::Show;
-use crossterm::event::{DisableBracketedPaste, DisableMouseCapture, EnableBracketedPaste, EnableMouseCapture};
+use crossterm::event::{DisableBracketedPaste, DisableMouseCapture, EnableBracketedPaste, EnableMouseCapture, Event};
 use crossterm::style::{Attribute, Print, SetAttribute};
 use crossterm::terminal::{EnterAlternateScreen, LeaveAlternateScreen, disable_raw_mode, enable_raw_mode};
 use crossterm::{execute, queue};
@@ -18,6 +18,7 @@ use ratatui::{Frame, Terminal};
 use replab_model::Lab;
 use replab_model::cluster::journal::Tone;
 use replab_ui::input::keys::{self, Intent, Key, KeyInput};
+use replab_ui::panels::terminal::Program;
 use replab_ui::{ColourMode, Glyphs, Shade, Theme, View};
 
 use crate::app::cmd::eject;
@@ -25,7 +26,7 @@ use crate::app::panics;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::app::terminal::background;
 use crate::app::terminal::inputs::{InputEvent, InputReader};
-use crate::app::terminal::shells::{Routed, Shells};
+use crate::app::terminal::programs::{Programs, Recipient};
 use crate::app::terminal::suspend::{self, JobControl, JobEvent};
 use crate::app::terminal::tty::Tty;
 use crate::cli::{EarlyExit, GlobalOptions, ThemeChoice, exit};
@@ -36,7 +37,7 @@ const HANGUP: EarlyExit = EarlyExit(exit::HUNG_UP);
 /// The terminal is restored on drop, also after a panic.
 pub(crate) struct Screen {
     pub view: View,
-    pub shells: Shells,
+    pub programs: Programs,
     terminal: Terminal<CrosstermBackend<BufWriter<Tty>>>,
     tty: Tty,
     inputs: InputReader,
@@ -73,7 +74,7 @@ impl Screen {
 
         let mut screen = Self {
             view,
-            shells: Shells::default(),
+            programs: Programs::default(),
             terminal,
             tty,
             inputs,
@@ -102,7 +103,7 @@ impl Screen {
                     }
                 }
                 () = self.tty.wait_for_hangup() => return None,
-                () = self.shells.update_view(&mut self.view) => return Some(self.resize_input()),
+                () = self.programs.update_view(&mut self.view) => return Some(self.resize_input()),
                 job = self.jobs.next_signal() => match job {
                     JobEvent::Stop => self.suspend_process().ok()?,
                     JobEvent::Continue => {
@@ -118,11 +119,12 @@ impl Screen {
         }
     }
 
-    /// Gives an input to the shell that has the keys, or returns it for the lab. None if it means nothing.
+    /// Gives an input to the terminal that has the keys, or returns it for the lab. None if it means nothing.
     fn route_input(&mut self, typed: InputEvent) -> Option<KeyInput> {
-        match (self.shells.handle_input(&typed, &mut self.view), typed) {
-            (Some(Routed::ToShell), _) => Some(self.resize_input()),
-            (Some(Routed::ToLab(key)), _) => Some(KeyInput::Key(key)),
+        match (self.programs.handle_input(&typed, &mut self.view), typed) {
+            (Some(Recipient::Program), _) => None,
+            (Some(Recipient::Pane), _) => Some(self.resize_input()),
+            (Some(Recipient::Lab(key)), _) => Some(KeyInput::Key(key)),
             (None, InputEvent::AfterEscape(_)) => Some(KeyInput::Key(Key::Other)),
             (None, InputEvent::Burst(text)) => Some(KeyInput::Burst(text)),
             (None, InputEvent::Event(event)) => {
@@ -132,6 +134,22 @@ impl Screen {
                 }
                 Some(input)
             }
+        }
+    }
+
+    /// The same for an input from another program, which psql gets like the user's own.
+    pub(crate) fn route_remote_input(&mut self, input: KeyInput) -> KeyInput {
+        let event = match &input {
+            _ if self.view.focused_program(Program::Psql).is_none() => None,
+            KeyInput::Key(key) => key.to_event().map(Event::Key),
+            KeyInput::Paste(text) => Some(Event::Paste(text.clone())),
+            _ => None,
+        };
+        match event {
+            Some(event) => self
+                .route_input(InputEvent::Event(event))
+                .unwrap_or_else(|| self.resize_input()),
+            None => input,
         }
     }
 
@@ -183,7 +201,7 @@ impl Screen {
 
     pub(crate) fn draw_lab(&mut self, lab: &Lab) -> Result<()> {
         self.view.sync_with_lesson(lab);
-        self.shells.sync_with_layout(lab, &mut self.view);
+        self.programs.sync_with_layout(lab, &mut self.view);
         self.draw(|frame, view| replab_ui::render(frame, lab, view))
     }
 

@@ -30,11 +30,17 @@ const SESSION_STATEMENT_TIMEOUT: Duration = Duration::from_mins(10);
 /// The persistent sessions.
 #[derive(Debug, Default)]
 pub(crate) struct Consoles {
-    open: BTreeMap<NodeName, mpsc::Sender<StatementRequest>>,
+    open: BTreeMap<NodeName, OpenSession>,
     /// Sessions that ended while idle, until their next statement: the node, and why.
     ended: BTreeMap<NodeName, (NodeName, ControlError)>,
     /// Cancelled when all sessions are closed.
     end: CancellationToken,
+}
+
+#[derive(Clone, Debug)]
+struct OpenSession {
+    requests: mpsc::Sender<StatementRequest>,
+    pid: i32,
 }
 
 /// A statement, and where its answer goes.
@@ -86,13 +92,13 @@ async fn run_sql_once(op: &Operation, sql: &Sql, rights: Privileges<'_>, is_watc
         )));
     };
 
-    let mut console = console?.traced();
+    let mut console = console?;
+    op.report_progress(Milestone::Sending(console.pid())).await;
     if is_watched {
         limits.time = SESSION_STATEMENT_TIMEOUT;
     }
     let answer = console.run(&sql.text, limits).await;
-    op.report_progress(Milestone::Executed(console.execution().clone()))
-        .await;
+    report_execution(op, sql, console.execution().clone()).await;
 
     let answer = answer?;
     if !answer.unfinished {
@@ -101,9 +107,14 @@ async fn run_sql_once(op: &Operation, sql: &Sql, rights: Privileges<'_>, is_watc
     require_outcome(answer, limits.time)
 }
 
+async fn report_execution(op: &Operation, sql: &Sql, execution: Execution) {
+    let execution = op.lab.with_server_clock(&sql.node, execution).await;
+    op.report_progress(Milestone::Executed(execution)).await;
+}
+
 fn has_ended(lab: &Context, session: &NodeName) -> bool {
     let consoles = lock_ignoring_poison(&lab.consoles);
-    consoles.open.get(session).is_some_and(mpsc::Sender::is_closed)
+    consoles.open.get(session).is_some_and(|open| open.requests.is_closed())
 }
 
 /// The result, or an error if the server has neither finished nor refused the statement. A lesson doesn't repeat a
@@ -114,7 +125,7 @@ fn require_outcome(answer: QueryResponse, limit: Duration) -> Result<SqlResult> 
         .iter()
         .any(|message| matches!(message, ServerMessage::Error(_)));
     if !answer.unfinished || is_refused {
-        return Ok(to_sql_result(answer));
+        return Ok(answer.into());
     }
 
     let why = answer
@@ -144,9 +155,9 @@ fn take_session_end(lab: &Context, sql: &Sql, session: &NodeName) -> Option<Resu
         return Some(Err(Failure::Other(format!("{not_run}: {why}"))));
     };
 
-    let error = Some((error.code, error.message));
     Some(Ok(SqlResult {
-        error,
+        error_details: error.further_lines().collect(),
+        error: Some((error.code, error.message)),
         notices: vec![not_run],
         session_state: SessionState::Closed,
         ..SqlResult::default()
@@ -170,17 +181,18 @@ async fn run_sql_in_session(
         (consoles.open.get(session).cloned(), consoles.end.clone())
     };
     let work = async {
-        let sender = match (opening, existing) {
+        let open = match (opening, existing) {
             (Some(rights), _) => open_session(lab, &sql.node, session, rights).await?,
-            (None, Some(sender)) => sender,
+            (None, Some(open)) => open,
             (None, None) => return Ok(None),
         };
         let (reply, answer) = oneshot::channel();
-        drop(sender.send((sql.text.clone(), reply)).await);
+        op.report_progress(Milestone::Sending(open.pid)).await;
+        drop(open.requests.send((sql.text.clone(), reply)).await);
         let Ok((answer, execution)) = answer.await else {
             return Ok(None);
         };
-        op.report_progress(Milestone::Executed(execution)).await;
+        report_execution(op, sql, execution).await;
         answer.map(Some)
     };
 
@@ -215,7 +227,7 @@ async fn open_session(
     node: &NodeName,
     session: &NodeName,
     rights: Privileges<'_>,
-) -> Result<mpsc::Sender<StatementRequest>> {
+) -> Result<OpenSession> {
     let opened = timeout(
         QueryLimits::default().time,
         lab.control_connection(node)?
@@ -223,11 +235,14 @@ async fn open_session(
     )
     .await;
     let console = opened.map_err(|_| Failure::Other(format!("{node} isn't accepting connections")))??;
-    let console = console.traced();
 
     let (sender, mut requests) = mpsc::channel(1);
+    let open = OpenSession {
+        requests: sender,
+        pid: console.pid(),
+    };
     let mut consoles = lock_ignoring_poison(&lab.consoles);
-    consoles.open.insert(session.clone(), sender.clone());
+    consoles.open.insert(session.clone(), open.clone());
 
     let lab = Arc::clone(lab);
     let node = node.clone();
@@ -255,7 +270,7 @@ async fn open_session(
         drop(requests);
         lab.send_to_model(Msg::SessionEnded(session, message)).await;
     });
-    Ok(sender)
+    Ok(open)
 }
 
 /// Runs a session's statements until it ends. If it ends between statements, returns why, and the state that it had.
@@ -291,27 +306,4 @@ async fn run_statements(
 /// there.
 pub fn close_all_sessions(lab: &Context) {
     std::mem::take(&mut *lock_ignoring_poison(&lab.consoles)).end.cancel();
-}
-
-pub(crate) fn to_sql_result(answer: QueryResponse) -> SqlResult {
-    let mut result = SqlResult::default();
-    for message in answer.messages {
-        match message {
-            ServerMessage::Rows { columns, rows, more } => {
-                result.columns = columns;
-                result.rows = rows;
-                result.more = more;
-            }
-            ServerMessage::Tag(tag) => result.tag = tag,
-            ServerMessage::Notice(notice) => result.notices.push(format!("{}: {}", notice.severity, notice.message)),
-            ServerMessage::Error(error) => result.error = Some((error.code, error.message)),
-        }
-    }
-
-    result.session_state = answer.session_state;
-    if answer.unfinished {
-        result.timed_out = answer.lost.is_none();
-        result.session_state = SessionState::Closed;
-    }
-    result
 }

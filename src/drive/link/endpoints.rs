@@ -105,7 +105,7 @@ impl Context {
         };
         let socket = match self.runtime.relay_dial_target(node).await {
             Ok(DialTarget::Unix(socket)) => Some(socket),
-            Ok(DialTarget::Tcp(_) | DialTarget::Sidecar(..) | DialTarget::Down) | Err(_) => None,
+            Ok(DialTarget::Tcp(_) | DialTarget::Lab(_) | DialTarget::Sidecar(..) | DialTarget::Down) | Err(_) => None,
         };
         ApplicationLogin {
             role,

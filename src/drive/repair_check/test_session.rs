@@ -107,7 +107,7 @@ impl TestSession {
         let node = &self.node;
         match self.console.run(statements, limits).await?.results() {
             Ok(mut results) => Ok(Ok(results.pop().into_iter().flatten().flatten().flatten().collect())),
-            Err(Some(error)) => Ok(Err(error)),
+            Err(Some(error)) => Ok(Err(*error)),
             Err(None) => Err(Failure::Other(format!("{node} isn't responding"))),
         }
     }

@@ -13,6 +13,7 @@ use crate::cluster::failover::detector::Probe;
 use crate::cluster::failover::election::PollAnswer;
 use crate::cluster::failover::lineage::Rejoined;
 use crate::cluster::failover::wal_counts::WalRequest;
+use crate::cluster::nodes::psql::{ConnectionId, PsqlEvent};
 use crate::cluster::nodes::sample::{NodeObservation, Observation, OtherSlots, Sample};
 use crate::cluster::nodes::sql_result::SqlResult;
 use crate::cluster::nodes::statements::Execution;
@@ -73,8 +74,11 @@ pub struct WriterPlan {
     pub clients: u32,
     /// How fast they write.
     pub rate: Rate,
-    /// `synchronous_commit` of their sessions.
-    pub level: CommitLevel,
+    /// The `synchronous_commit` that their sessions set; None leaves it to PostgreSQL.
+    pub level: Option<CommitLevel>,
+    /// The level of their role or their database. A session only gets it at its login, so they reconnect when it changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login_level: Option<CommitLevel>,
     /// Updates and deletes of shared rows; None for inserts only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mix: Option<WriteMix>,
@@ -91,7 +95,8 @@ impl Default for WriterPlan {
             target: None,
             clients: 4,
             rate: Rate::PerSecond(20),
-            level: CommitLevel::On,
+            level: None,
+            login_level: None,
             mix: None,
             paused: false,
             held: false,
@@ -354,6 +359,8 @@ pub enum Milestone {
     UnloggedTables(NodeName, Result<Vec<String>, String>),
     /// The rows that only the rejoining node has were counted; nothing is deleted yet.
     Counted(WriteIds),
+    /// A statement is about to be sent to the backend with this process id.
+    Sending(i32),
     /// A statement has ended, with or without an answer.
     Executed(Execution),
     /// Some of the cases to compare are measured.
@@ -379,6 +386,8 @@ pub enum Msg {
     Observed(Observation),
     /// These writes are about to be sent.
     Tried(Vec<IdRange>),
+    /// The weakest `synchronous_commit` that the commits of each [`Msg::Wrote`] have had, from now on.
+    CommitLevel(CommitLevel),
     /// These writes were answered.
     Wrote(Vec<(IdRange, Ack)>),
     /// This is the write that [`Effect::MarkedWrite`] has asked for.
@@ -409,6 +418,8 @@ pub enum Msg {
     Queried(QueryRun, Result<String, String>),
     /// What the shop has done so far in its trial.
     Shop(ShopActivity),
+    /// What has happened on a connection of the psql that `i` has opened.
+    Psql(ConnectionId, PsqlEvent),
     /// The user has opened a shell on a node. What is done there shows only in the samples.
     ShellOpened,
     /// During a task with a test, a command in a shell has begun or ended. The node is one where a command is running now.

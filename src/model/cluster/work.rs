@@ -5,6 +5,7 @@ pub mod burst;
 pub(crate) mod client_limit;
 pub mod client_log;
 pub mod commit_cost;
+pub mod commit_level;
 mod commit_rate;
 pub mod comparison;
 pub mod durability_guarantee;

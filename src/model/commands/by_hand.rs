@@ -16,6 +16,8 @@ const RELOAD: &str = "SELECT pg_reload_conf()";
 pub struct ByHand {
     /// What to type, in order.
     pub lines: Vec<ShellLine>,
+    /// The SQL of its one line, if that only runs psql.
+    pub statements: Vec<String>,
     /// What is true afterwards, such as "s1 is a primary".
     pub effect: String,
 }
@@ -24,7 +26,26 @@ impl ByHand {
     fn one_line(node: &NodeName, script: impl Into<String>, effect: String) -> Self {
         Self {
             lines: vec![ShellLine::new(node, script)],
+            statements: Vec::new(),
             effect,
+        }
+    }
+
+    /// Statements that need no escaping for the shell.
+    fn sql(node: &NodeName, statements: &[&str], effect: String) -> Self {
+        Self {
+            statements: statements.iter().map(|&text| text.to_owned()).collect(),
+            ..Self::one_line(node, psql(statements), effect)
+        }
+    }
+
+    /// Changes a setting, and reloads.
+    fn setting(node: &NodeName, name: &str, value: &str, effect: String) -> Self {
+        let change = format!("ALTER SYSTEM SET {name} = '{}'", value.replace('\'', "''"));
+        let script = psql(&[&escaped_in_double_quotes(&change), RELOAD]);
+        Self {
+            statements: vec![change, RELOAD.to_owned()],
+            ..Self::one_line(node, script, effect)
         }
     }
 }
@@ -40,6 +61,7 @@ impl Command {
         };
         let typed = |(line, effect)| ByHand {
             lines: vec![line],
+            statements: Vec::new(),
             effect,
         };
         if let Some(managed) = model.managed(command) {
@@ -50,9 +72,9 @@ impl Command {
             Self::Patroni(command) => command.by_hand(model).map(typed),
             Self::Rule(command) => Some(rule(command, primary?)),
             Self::Node(command) => node(command),
-            Self::Handover(HandoverCommand::Promote(node)) => Some(ByHand::one_line(
+            Self::Handover(HandoverCommand::Promote(node)) => Some(ByHand::sql(
                 node,
-                psql(&["SELECT pg_promote()"]),
+                &["SELECT pg_promote()"],
                 format!("{node} is a primary"),
             )),
             Self::Handover(HandoverCommand::Fence(node)) => power(PowerAction::Kill, node),
@@ -71,7 +93,7 @@ impl Command {
             }
             Self::Archive(ArchiveCommand::Switch) => {
                 let effect = "the current segment is in the archive".to_owned();
-                Some(ByHand::one_line(primary?, psql(&["SELECT pg_switch_wal()"]), effect))
+                Some(ByHand::sql(primary?, &["SELECT pg_switch_wal()"], effect))
             }
             Self::Archive(ArchiveCommand::Fetch(node, true)) => {
                 let script = psql(&["ALTER SYSTEM SET restore_command = 'cp $ARCHIVE/%f %p'", RELOAD]);
@@ -92,32 +114,29 @@ fn psql(statements: &[&str]) -> String {
     format!("psql{options}")
 }
 
-/// A psql command line that changes a setting and reloads. The value is escaped for SQL and for the shell.
-fn set_and_reload(name: &str, value: &str) -> String {
-    let mut literal = String::new();
-    for c in value.chars() {
+fn escaped_in_double_quotes(text: &str) -> String {
+    let mut escaped = String::new();
+    for c in text.chars() {
         match c {
-            '\'' => literal.push_str("''"),
-            '"' | '$' | '`' | '\\' => literal.extend(['\\', c]),
+            '"' | '$' | '`' | '\\' => escaped.extend(['\\', c]),
             // An interactive bash expands it in double quotes, even after a backslash.
-            '!' => literal.push_str(r#""'!'""#),
-            _ => literal.push(c),
+            '!' => escaped.push_str(r#""'!'""#),
+            _ => escaped.push(c),
         }
     }
-
-    psql(&[&format!("ALTER SYSTEM SET {name} = '{literal}'"), RELOAD])
+    escaped
 }
 
 fn rule(command: &RuleCommand, primary: &NodeName) -> ByHand {
     let signal_waiting = |function: &str| {
         let sql = format!("SELECT {function}(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'");
-        ByHand::one_line(primary, psql(&[&sql]), "the waiting commits have returned".to_owned())
+        ByHand::sql(primary, &[&sql], "the waiting commits have returned".to_owned())
     };
     match command {
         RuleCommand::Sync(rule) => {
             let value = rule.to_setting_value();
             let effect = format!("{primary} has loaded synchronous_standby_names = '{value}'");
-            ByHand::one_line(primary, set_and_reload("synchronous_standby_names", &value), effect)
+            ByHand::setting(primary, "synchronous_standby_names", &value, effect)
         }
         RuleCommand::Cancel => signal_waiting("pg_cancel_backend"),
         RuleCommand::Terminate => signal_waiting("pg_terminate_backend"),
@@ -139,23 +158,24 @@ fn power(action: PowerAction, node: &NodeName) -> Option<ByHand> {
 fn node(command: &NodeCommand) -> Option<ByHand> {
     match command {
         NodeCommand::PowerAction(action, node) => power(*action, node),
-        NodeCommand::PauseReplay(node) => Some(ByHand::one_line(
+        NodeCommand::PauseReplay(node) => Some(ByHand::sql(
             node,
-            psql(&["SELECT pg_wal_replay_pause()"]),
+            &["SELECT pg_wal_replay_pause()"],
             format!("replay on {node} is paused"),
         )),
-        NodeCommand::ResumeReplay(node) => Some(ByHand::one_line(
+        NodeCommand::ResumeReplay(node) => Some(ByHand::sql(
             node,
-            psql(&["SELECT pg_wal_replay_resume()"]),
+            &["SELECT pg_wal_replay_resume()"],
             format!("{node} is replaying again"),
         )),
         NodeCommand::Set {
             name,
             value,
             node: Some(node),
-        } => Some(ByHand::one_line(
+        } => Some(ByHand::setting(
             node,
-            set_and_reload(name, value),
+            name,
+            value,
             format!("{node} has loaded {name} = {value}"),
         )),
         NodeCommand::Set { node: None, .. }
@@ -199,6 +219,7 @@ fn rewind(node: &NodeName, primary: &NodeName, model: Model) -> ByHand {
 
     ByHand {
         lines,
+        statements: Vec::new(),
         effect: format!("{node} is streaming from {primary}"),
     }
 }

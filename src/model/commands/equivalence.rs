@@ -51,6 +51,10 @@ impl Command {
                     method: other_method,
                 }),
             ) => node == other && (method.is_none() || method == other_method),
+            // `l` and the writer's window leave PostgreSQL's usual level to the server.
+            (Self::Workload(WorkloadCommand::Commit(a)), Self::Workload(WorkloadCommand::Commit(b))) => {
+                a.unwrap_or_default() == b.unwrap_or_default()
+            }
             (Self::Restore(a), Self::Restore(b)) => a.is_equivalent(b),
             (Self::Watch(WatchCommand::Query(a)), Self::Watch(WatchCommand::Query(b))) => {
                 normalize_sql(a) == normalize_sql(b)

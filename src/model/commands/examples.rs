@@ -64,7 +64,10 @@ impl Command {
 
 fn workload(command: &WorkloadCommand) -> String {
     let text = match command {
-        WorkloadCommand::Commit(level) => return format!("in each session: `SET synchronous_commit = {level};`"),
+        WorkloadCommand::Commit(Some(level)) => {
+            return format!("in each session: `SET synchronous_commit = {level};`");
+        }
+        WorkloadCommand::Commit(None) => "in each session: `RESET synchronous_commit;`",
         WorkloadCommand::Clients(_)
         | WorkloadCommand::Rate(_)
         | WorkloadCommand::Write(_)

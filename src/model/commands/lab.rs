@@ -47,6 +47,17 @@ impl CommandHandler for LabCommand {
             ),
             Self::Reset => Action::Reset(model.shared.topology.clone()),
             Self::Sql(sql) => {
+                let owner = model.shared.owner_of_sql(&sql, origin);
+                if owner == CommandOrigin::Script
+                    && let Some(name) = &sql.session
+                    && model.shared.is_session_of_user(name)
+                {
+                    return Err(format!(
+                        "you have opened session {name}, and a lesson's SQL never runs with your rights; give the \
+                         step's session another name"
+                    ));
+                }
+
                 let opens = sql.session.as_ref().is_some_and(|name| !model.shared.has_session(name));
                 let is_end_known = origin == CommandOrigin::Script
                     && sql
@@ -58,7 +69,7 @@ impl CommandHandler for LabCommand {
                     sql,
                     opens,
                     reports_session_end: !is_end_known,
-                    rights: model.shared.sql_rights(origin),
+                    rights: model.shared.sql_rights(owner),
                     is_watched: origin == CommandOrigin::User,
                 }
             }
@@ -76,7 +87,8 @@ impl CommandHandler for LabCommand {
             Self::Sql(sql) => {
                 model.record_statement(id, op, sql);
                 if let Some(session) = &sql.session {
-                    model.shared.statement_started(session, &sql.node, id, op.origin);
+                    let owner = model.shared.owner_of_sql(sql, op.origin);
+                    model.shared.statement_started(session, &sql.node, id, owner);
                 }
             }
             Self::Heartbeat(_) => {}
@@ -127,7 +139,11 @@ impl CommandHandler for LabCommand {
                     } else {
                         "refused"
                     };
-                    (Tone::Bad, format!("{node} {verb}: {message} (SQLSTATE {state}){hint}"))
+                    let details = result.error_suffix();
+                    (
+                        Tone::Bad,
+                        format!("{node} {verb}: {message} (SQLSTATE {state}){hint}{details}"),
+                    )
                 }
                 None => (Tone::Plain, format!("{node} answers: {}", summarize_answer(result))),
             },
@@ -269,12 +285,12 @@ fn describe_patronis_rule_changes(model: Model, verification: &Verification) -> 
     (verification.lost_guaranteed > 0 && !changes.is_empty()).then(|| changes.join("; "))
 }
 
-/// The first rows of a query in one line, or the command tag of a statement that has no result columns.
+/// The first rows of a query in one line, or the command tag of a statement that has no result columns. Its notices follow.
 fn summarize_answer(result: &SqlResult) -> String {
     let rows = summarize_result(result);
     // The tag of a query, "SELECT 1", would look like another query.
     if result.columns.is_empty() {
-        result.tag.clone()
+        rows
     } else if result.rows.is_empty() {
         "no rows".to_owned()
     } else if rows.is_empty() {

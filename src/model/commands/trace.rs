@@ -64,7 +64,7 @@ impl CommandHandler for TraceCommand {
         let standbys = standbys_below(model.view(), &primary, &primary);
         Ok(Started::Work(Action::Trace(TracePlan {
             primary,
-            level: model.writer.plan.level,
+            level: model.writer.level(),
             standbys,
         })))
     }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::command::action::Action;
+use crate::cluster::command::action::{Action, SqlRights};
 use crate::cluster::command::{CommandOrigin, WatchCommand};
 use crate::cluster::journal::Tone;
 use crate::cluster::messages::{Effect, OpOutput};
-use crate::cluster::nodes::watch::Watch;
+use crate::cluster::nodes::watch::{Watch, WatchedQuery};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::vocabulary::text::joined;
 use crate::{Model, ModelMut};
@@ -18,7 +18,8 @@ const QUERY_KEYWORDS: [&str; 6] = ["SELECT", "TABLE", "WITH", "VALUES", "SHOW", 
 impl CommandHandler for WatchCommand {
     fn validate(&self, _: Model) -> ValidationResult {
         let Self::Query(query) = self else { return Ok(()) };
-        let word = query.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();
+        let text = WatchedQuery::parse(query).text;
+        let word = text.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();
         // A query may also begin with a parenthesis or a comment.
         if word.is_empty() || QUERY_KEYWORDS.iter().any(|keyword| keyword.eq_ignore_ascii_case(word)) {
             return Ok(());
@@ -26,8 +27,12 @@ impl CommandHandler for WatchCommand {
         Err("`watch` takes one query, such as SELECT or SHOW; `sql NODE TEXT` runs other statements".to_owned())
     }
 
-    fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
+    fn start(&self, model: &mut ModelMut, origin: CommandOrigin) -> Result<Started, String> {
+        let is_superuser = model.shared.sql_rights(origin) == SqlRights::Superuser;
         Ok(match self {
+            Self::Query(query) if WatchedQuery::parse(query).database.is_some() && !is_superuser => {
+                return Err("only a superuser can watch another database than lab".to_owned());
+            }
             Self::Query(query) => Started::Work(Action::Watch(query.clone())),
             Self::Off => {
                 model.shared.watch = None;

@@ -2,6 +2,7 @@
 
 use crate::cluster::command::{CommandOrigin, Rate, WorkloadCommand};
 use crate::cluster::messages::Effect;
+use crate::cluster::work::commit_level::DefaultLevel;
 use crate::cluster::work::readers::{ReadRoute, ReaderPlan};
 use crate::commands::checks::{require_member, require_nodes};
 use crate::commands::handler::{CommandHandler, Started, ValidationResult};
@@ -75,7 +76,7 @@ impl CommandHandler for WorkloadCommand {
 
 /// The end of the journal's sentence, if the command changes nothing yet.
 fn why_no_effect(model: Model, command: &WorkloadCommand) -> Option<&'static str> {
-    if let WorkloadCommand::Commit(level) = command {
+    if let WorkloadCommand::Commit(Some(level)) = command {
         let is_in_vain = level.waits_for_standbys() && !model.write_target_rule()?.is_on();
         return is_in_vain.then_some("; they won't wait for a standby until `sync` sets a rule");
     }
@@ -108,7 +109,11 @@ fn describe_command(model: Model, command: &WorkloadCommand) -> String {
     let target_node = plan.target.as_ref().and_then(|name| model.node(name));
 
     match command {
-        WorkloadCommand::Commit(level) => {
+        WorkloadCommand::Commit(None) => {
+            let DefaultLevel { level, source } = model.writer.default_level;
+            format!("{command}: the writer's new commits use the {source}'s synchronous_commit, which is {level}")
+        }
+        WorkloadCommand::Commit(Some(level)) => {
             format!("{command}: the writer's new commits use synchronous_commit = {level}")
         }
         WorkloadCommand::Clients(_) | WorkloadCommand::Rate(_) => {

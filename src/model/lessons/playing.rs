@@ -72,7 +72,7 @@ pub(crate) use goal_queries::on_goal_answer;
 pub(crate) use reader::{handle_playback_key, resume_at_bookmark};
 pub(crate) use repair_check::{on_shell_activity, on_shell_typing, on_test_result};
 pub(crate) use screens::on_watch_read;
-pub(crate) use your_turn::{on_shell_opened, on_user_command};
+pub(crate) use your_turn::{on_shell_opened, on_user_command, record_learners_command};
 
 use crate::cluster::decisions::Decision;
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};

@@ -129,6 +129,7 @@ impl Lab {
         let Shared {
             journal,
             ops,
+            statements,
             sql_results,
             sql,
             script,
@@ -152,6 +153,7 @@ impl Lab {
                 .as_ref()
                 .is_none_or(|command| !is_secret(&command.to_string()))
         });
+        statements.retain(|statement| !is_secret(&statement.sql.text));
         sql_results.retain(|_, result| !shows_secret(result));
         sql.take_if(|(_, result)| shows_secret(result));
 

@@ -11,6 +11,7 @@ use crate::cluster::patroni::observations as patroni;
 use crate::cluster::replication::status::LinkStatus;
 use crate::cluster::restore::{self, copies};
 use crate::cluster::wording;
+use crate::cluster::work::commit_level;
 use crate::cluster::work::write_results;
 use crate::commands::requests;
 use crate::diagnosis::{clients, journal, old_errors};
@@ -77,6 +78,11 @@ pub(super) fn on_observation(model: &mut ModelMut, observation: Observation) -> 
         Observation::Node(name, NodeObservation::Locked(locked)) => {
             if let Some(node) = model.group.node_mut(&name) {
                 node.record_lock_wait(model.shared.now, locked);
+            }
+        }
+        Observation::Node(name, NodeObservation::Blocked(sessions)) => {
+            if let Some(node) = model.node_mut(&name) {
+                node.progress.blocked_sessions = sessions;
             }
         }
         Observation::Node(name, NodeObservation::InspectionFailed(why)) => {
@@ -232,13 +238,15 @@ fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) -> Vec<Effec
         model.log(EntryKind::Reachability(name.clone()), Tone::Good, text);
     }
 
-    let effects = match copies::follow_sample(model, name, previous.as_ref()) {
+    let mut effects = match copies::follow_sample(model, name, previous.as_ref()) {
         Some(follow_up) => run(model, follow_up),
         None => roles::follow_sample(model, name, previous.as_ref()),
     };
     progress::follow_sample(model, name, previous.as_ref());
     subscribers::report_changes(model, name, previous.as_ref());
     archive::follow_sample(model, name, previous.as_ref());
+    model.record_waiting_xids(name);
+    effects.extend(commit_level::follow_sample(model, name));
     if model.primary.as_ref() == Some(name) {
         write_results::resolve_guarantee(model);
     }

@@ -32,6 +32,7 @@ pub(super) fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
         | Msg::WatchRead(..)
         | Msg::Queried(..)
         | Msg::Slept(_)
+        | Msg::Psql(..)
         | Msg::ShellOpened
         | Msg::ShellActivity(_)
         | Msg::ShellTyping
@@ -43,6 +44,7 @@ pub(super) fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
             Observation::Relays(_) | Observation::Overloaded(_) | Observation::Store(_) | Observation::Patroni(_),
         )
         | Msg::Tried(_)
+        | Msg::CommitLevel(_)
         | Msg::Wrote(_)
         | Msg::Marked(_)
         | Msg::Found(..)

@@ -7,6 +7,7 @@
 use std::ops::Range;
 
 use self::quoting::{closing_quote, in_double_quotes, skip_blanks, string_constant, unquoted_length};
+use crate::vocabulary::sql::tokens;
 
 mod quoting;
 
@@ -14,23 +15,54 @@ mod quoting;
 pub const HIDDEN: &str = "(password)";
 
 /// They also end longer names, such as `PGPASSWORD`, `sslpassword` and `ldapbindpasswd`.
-const KEYWORDS: [&str; 3] = ["password", "passwd", "client_secret"];
+const KEYWORDS: [&str; 6] = [
+    "password",
+    "passwd",
+    "client_secret",
+    "scram_client_key",
+    "scram_server_key",
+    "identified by",
+];
+/// ODBC's keyword. It is also a shell's command and variable, so it only counts before `=` and a value that isn't a path.
+const SHORT_KEYWORD: &str = "pwd";
+/// How a password starts that PostgreSQL has encrypted.
+const SCRAM_PREFIX: &str = "scram-sha-256$";
 const WORDS_BEFORE_COLUMN: [&str; 8] = ["select", "set", "where", "on", "and", "or", "not", "when"];
 /// How far the search looks around a keyword, so that a huge text doesn't take quadratic time.
 const REACH_BYTES: usize = 4_096;
 
+/// What is known about the place that a text comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// The command names a password file, so any five fields with a port may be one of its lines.
+    PasswordFile,
+    /// Such a line must have the default port or two wildcards. `user:42:cart:items:count` is ordinary data.
+    Other,
+}
+
+impl Origin {
+    pub fn of(command: &str) -> Self {
+        let command = command.to_ascii_lowercase();
+        if command.replace("pgpassword", "").contains("pgpass") || command.contains("passfile") {
+            Self::PasswordFile
+        } else {
+            Self::Other
+        }
+    }
+}
+
 /// The byte ranges of the passwords, in order. None is empty, and no two overlap.
-pub fn find_passwords(text: &str) -> Vec<Range<usize>> {
+pub fn find_passwords(text: &str, origin: Origin) -> Vec<Range<usize>> {
     let text = text.to_ascii_lowercase();
     let mut found: Vec<Range<usize>> = Vec::new();
-    for (at, _) in text.match_indices(['p', 'c', ':']) {
+    for (at, _) in text.match_indices(['p', 'c', 's', 'i', ':']) {
         if found.last().is_some_and(|last| at < last.end) {
             continue;
         }
 
         let start = text.floor_char_boundary(at.saturating_sub(REACH_BYTES));
         let window = &text[start..text.floor_char_boundary(at + REACH_BYTES)];
-        if let Some(range) = password_at(window, at - start).filter(|range| !range.is_empty()) {
+        if let Some(range) = password_at(window, at - start, origin).filter(|range| !range.is_empty()) {
             let end = if range.end == window.len() {
                 text.len()
             } else {
@@ -42,18 +74,20 @@ pub fn find_passwords(text: &str) -> Vec<Range<usize>> {
     found
 }
 
-/// Whether [`find_passwords`] may find anything in this text, or in a string that it quotes as JSON.
+/// Whether [`find_passwords`] may find anything in a server's or a program's output, or in a string that it quotes as
+/// JSON.
 pub fn may_have_password(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
-    let begins_password = |(at, _)| text[at..].starts_with("://") || after_login_fields(&text[at..]).is_some();
-    KEYWORDS.iter().any(|keyword| text.contains(keyword)) || text.match_indices(':').any(begins_password)
+    let begins_password = |(at, _)| text[at..].starts_with("://") || login_fields(&text[at..]).is_some();
+    let mut keywords = KEYWORDS.iter().chain(&[SHORT_KEYWORD, SCRAM_PREFIX]);
+    keywords.any(|keyword| text.contains(keyword)) || text.match_indices(':').any(begins_password)
 }
 
 /// The text with each password replaced by what `replacement` returns for it.
-pub fn replace_passwords(text: &str, mut replacement: impl FnMut(&str) -> String) -> String {
+pub fn replace_passwords(text: &str, origin: Origin, mut replacement: impl FnMut(&str) -> String) -> String {
     let mut replaced = String::new();
     let mut copied = 0;
-    for range in find_passwords(text) {
+    for range in find_passwords(text, origin) {
         replaced += &text[copied..range.start];
         replaced += &replacement(&text[range.clone()]);
         copied = range.end;
@@ -62,55 +96,138 @@ pub fn replace_passwords(text: &str, mut replacement: impl FnMut(&str) -> String
 }
 
 pub fn without_passwords(text: &str) -> String {
-    replace_passwords(text, |_| HIDDEN.to_owned())
+    replace_passwords(text, Origin::of(text), |_| HIDDEN.to_owned())
 }
 
 /// The password that a keyword or a colon at this position introduces. Here and below, the text is in lower case.
-fn password_at(text: &str, at: usize) -> Option<Range<usize>> {
-    if text[at..].starts_with(':') {
-        return in_uri(text, at).or_else(|| in_password_file(text, at));
+fn password_at(text: &str, at: usize, origin: Origin) -> Option<Range<usize>> {
+    let (before, rest) = text.split_at(at);
+    if rest.starts_with(':') {
+        return in_uri(text, at).or_else(|| in_password_file(text, at, origin));
     }
-    let keyword = KEYWORDS.iter().find(|keyword| text[at..].starts_with(**keyword))?;
-    after_keyword(text, at..at + keyword.len())
+    if let Some(secret) = rest.strip_prefix(SCRAM_PREFIX) {
+        let after = secret.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "+/=:$".contains(c));
+        return secret.contains(':').then_some(at..text.len() - after.len());
+    }
+
+    let length = match KEYWORDS.iter().find(|keyword| rest.starts_with(**keyword)) {
+        Some(keyword) => keyword.len(),
+        None => length_of_other_keyword(before, rest)?,
+    };
+    after_keyword(text, at..at + length)
 }
 
-/// The value of `PASSWORD '…'` or of `password=…`.
-fn after_keyword(text: &str, keyword: Range<usize>) -> Option<Range<usize>> {
-    let before = &text[..keyword.start];
-    let mut after = &text[keyword.end..];
-    if before.ends_with('"') {
-        after = after.strip_prefix('"').unwrap_or(after);
+/// The length of ODBC's keyword or of a misspelt `PASSWORD`, if the rest starts with one.
+fn length_of_other_keyword(before: &str, rest: &str) -> Option<usize> {
+    if !rest.starts_with('p') || before.ends_with(is_name_char) {
+        return None;
     }
 
-    let (value, inside) = match after.trim_start().strip_prefix('=') {
-        Some(value) => (value.trim_start(), assigned_value(before, value.trim_start())?),
-        None => {
-            let value = skip_blanks(after);
-            let value = value.strip_prefix("to ").unwrap_or(value);
-            (value, sql_value(before, value, value.len() < after.len())?)
-        }
+    let after = rest.trim_start_matches(is_name_char);
+    let word = &rest[..rest.len() - after.len()];
+    let is_short_keyword = word == SHORT_KEYWORD && after.starts_with('=') && !after.starts_with("=/");
+    let is_misspelt = after.trim_start().starts_with('\'')
+        && word.len() < 2 * "password".len()
+        && strsim::osa_distance(word, "password") <= 2
+        && is_role_statement(before);
+    (is_short_keyword || is_misspelt).then_some(word.len())
+}
+
+fn is_name_char(c: char) -> bool {
+    c.is_alphanumeric() || c == '_'
+}
+
+/// The value of `PASSWORD '…'`, of `password=…` or of JSON's `"password": "…"`.
+fn after_keyword(text: &str, keyword: Range<usize>) -> Option<Range<usize>> {
+    let before = &text[..keyword.start];
+    let after = &text[keyword.end..];
+    let after_quoted_name = after.strip_prefix('"');
+    let (value, inside) = match after_quoted_name.and_then(|after| after.trim_start().strip_prefix(':')) {
+        Some(value) => (value.trim_start(), in_double_quotes(value.trim_start())?),
+        None if before.ends_with('"') => value_after_name(before, after_quoted_name.unwrap_or(after))?,
+        None => value_after_name(before, after)?,
     };
     let start = text.len() - value.len();
     Some(start + inside.start..start + inside.end)
 }
 
+/// The rest of the text from the value on, and the password in that.
+fn value_after_name<'a>(before: &str, after: &'a str) -> Option<(&'a str, Range<usize>)> {
+    let assigned = after.trim_start().strip_prefix('=').map(str::trim_start);
+    let value = assigned.unwrap_or_else(|| skip_blanks(after).trim_start_matches("to "));
+    if let Some(argument) = argument_of_format(before, value) {
+        return Some((argument, string_constant(argument, false)?));
+    }
+
+    let inside = match assigned {
+        Some(_) => assigned_value(before, value, !after.starts_with('='))?,
+        None => sql_value(before, value, value.len() < after.len())?,
+    };
+    Some((value, inside))
+}
+
+/// In `format('… PASSWORD %L', …)`, the rest of the text from the argument on that replaces this specifier.
+fn argument_of_format<'a>(before: &str, value: &'a str) -> Option<&'a str> {
+    const SPECIFIERS: [&str; 3] = ["%l", "%s", "%i"];
+    let specifier = value.trim_start_matches('\'');
+    SPECIFIERS.iter().find(|known| specifier.starts_with(**known))?;
+    let (_, format_start) = before.rsplit_once("format(")?;
+    let earlier: usize = SPECIFIERS.iter().map(|known| format_start.matches(known).count()).sum();
+
+    let closing_quote = value
+        .match_indices(['\'', '$'])
+        .find(|(at, _)| value[at + 1..].trim_start().starts_with(','))?;
+    let mut rest = &value[closing_quote.0 + 1..];
+    let mut depth = 0;
+    let mut commas = 0;
+    for (_, token) in tokens(rest) {
+        rest = &rest[token.len()..];
+        match token {
+            "(" | "[" => depth += 1,
+            ")" if depth == 0 => return None,
+            ")" | "]" => depth -= 1,
+            "," if depth == 0 && commas == earlier => return Some(skip_blanks(rest)),
+            "," if depth == 0 => commas += 1,
+            _ => {}
+        }
+    }
+    None
+}
+
 /// What follows `password=` in a connection string, a URI, a shell command or SQL.
-fn assigned_value(before: &str, value: &str) -> Option<Range<usize>> {
+fn assigned_value(before: &str, value: &str, has_blank_before_sign: bool) -> Option<Range<usize>> {
     if before.ends_with(['?', '&']) {
         return Some(0..unquoted_length(value.split('&').next()?));
     }
     if let Some(inside) = string_constant(value, true).or_else(|| in_double_quotes(value)) {
         return Some(inside);
     }
+    if before.ends_with("pg") {
+        return Some(0..unquoted_length(value.split([';', '&', '|']).next()?));
+    }
 
-    let is_variable = before.ends_with("pg");
-    let value = if is_variable {
-        value.split([';', '&', '|']).next()?
-    } else {
-        value
-    };
     let length = unquoted_length(value);
-    (is_variable || !(is_column(before) || &value[..length] == "null")).then_some(0..length)
+    let is_sentence =
+        follows_ordinary_word(before) && (has_blank_before_sign || starts_ordinary_word(&value[length..]));
+    (!is_sentence && !is_column(before) && &value[..length] != "null").then_some(0..length)
+}
+
+/// In a connection string, each word is a keyword with its value. In `Forgot password = click here`, they aren't.
+fn follows_ordinary_word(before: &str) -> bool {
+    let Some(before) = before.strip_suffix(' ') else {
+        return false;
+    };
+    let before_word = before.trim_end_matches(char::is_alphabetic);
+    let starts_word = before_word.is_empty() || before_word.ends_with([' ', '\'', '"']);
+    before_word.len() < before.len() && starts_word && !before_word.trim_end().ends_with('=')
+}
+
+fn starts_ordinary_word(after: &str) -> bool {
+    let Some(after) = after.strip_prefix(' ') else {
+        return false;
+    };
+    let after_word = after.trim_start_matches(is_name_char);
+    after_word.len() < after.len() && !after_word.trim_start().starts_with('=')
 }
 
 /// Whether the name that ends this text is a column's, as in `SET password = crypt(…)` or `ON u.password = v.password`.
@@ -165,8 +282,9 @@ fn in_uri(text: &str, colon: usize) -> Option<Range<usize>> {
     (!is_port).then_some(start..start + password.len())
 }
 
-/// What follows `:port:database:user:`, if the text starts with that.
-fn after_login_fields(text: &str) -> Option<&str> {
+/// Whether the port and the database are typical of a password file, and what follows, if the text starts with
+/// `:port:database:user:`.
+fn login_fields(text: &str) -> Option<(bool, &str)> {
     let mut rest = text.strip_prefix(':')?;
     let mut next_field = || {
         let length = rest.find(|c| !is_field_char(c) && c != ' ')?;
@@ -176,10 +294,11 @@ fn after_login_fields(text: &str) -> Option<&str> {
             .filter(|_| field.starts_with(is_field_char))?;
         Some(field)
     };
-    let [port, _database, _user] = [next_field()?, next_field()?, next_field()?];
+    let [port, database, _user] = [next_field()?, next_field()?, next_field()?];
 
     let is_port = port == "*" || port.starts_with('$') || port.bytes().all(|byte| byte.is_ascii_digit());
-    is_port.then_some(rest)
+    let is_typical = port == "5432" || [port, database] == ["*", "*"];
+    is_port.then_some((is_typical, rest))
 }
 
 /// A field may also be a wildcard or a shell's variable.
@@ -188,12 +307,17 @@ fn is_field_char(c: char) -> bool {
 }
 
 /// The password of `host:port:database:user:password`, given the position of its first colon.
-fn in_password_file(text: &str, colon: usize) -> Option<Range<usize>> {
-    let rest = after_login_fields(&text[colon..])?;
+fn in_password_file(text: &str, colon: usize, origin: Origin) -> Option<Range<usize>> {
+    let (is_typical, rest) = login_fields(&text[colon..])?;
+    if !is_typical && origin != Origin::PasswordFile {
+        return None;
+    }
+
     let line = rest.lines().next()?;
     let before_host = text[..colon].trim_end_matches(|c| is_field_char(c) || "/:".contains(c));
     let length = match closing_quote(before_host, line) {
         Some(end) => end,
+        None if before_host.is_empty() || before_host.ends_with('\n') => line.len(),
         None => unquoted_length(line.split('>').next()?),
     };
 

@@ -27,6 +27,26 @@ pub fn tokens(mut text: &str) -> impl Iterator<Item = (TokenKind, &str)> {
     })
 }
 
+/// A statement without its comments and its final semicolon, and with single blanks between its tokens.
+pub fn on_one_line(text: &str) -> String {
+    let mut line = String::new();
+    for (kind, token) in tokens(text) {
+        match kind {
+            TokenKind::Whitespace | TokenKind::Comment if line.is_empty() || line.ends_with(' ') => {}
+            TokenKind::Whitespace | TokenKind::Comment => line.push(' '),
+            TokenKind::String | TokenKind::QuotedName | TokenKind::Other => line += token,
+        }
+    }
+    line.trim_end_matches([';', ' ']).to_owned()
+}
+
+/// What to type in psql, so that it sends these statements as one query, as the `sql` command does.
+pub fn as_typed_in_psql(text: &str) -> String {
+    let line = on_one_line(text);
+    let typed = tokens(&line).map(|(_, token)| if token == ";" { r"\;" } else { token });
+    typed.chain([";"]).collect()
+}
+
 fn kind_of(token: &str) -> TokenKind {
     match token.as_bytes() {
         [byte] if byte.is_ascii_whitespace() => TokenKind::Whitespace,

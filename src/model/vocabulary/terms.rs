@@ -147,7 +147,7 @@ terms! {
 
 worded! {
     /// `synchronous_commit`: what a commit waits for (see "Write Ahead Log"), from the weakest level to the strongest.
-    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
     #[serde(rename_all = "snake_case")]
     pub enum CommitLevel {
         /// Nothing.

@@ -39,8 +39,15 @@ const HAS_DROPPED_STATISTICS: u32 = 1 << 8;
 const POSTGRES_EPOCH_US: i64 = 946_684_800_000_000;
 
 type RowsByFile = BTreeMap<File, RowChanges>;
-/// A transaction's id, the position of its commit record, and its rows.
-type Committed = (u32, Lsn, Vec<(File, RowChanges)>);
+
+/// A transaction that the count lists.
+#[derive(Debug)]
+struct Committed {
+    xid: u32,
+    lsn: Lsn,
+    time_us: i64,
+    rows: Vec<(File, RowChanges)>,
+}
 
 /// What a transaction, or one of its subtransactions, has done so far.
 #[derive(Debug, Default)]
@@ -136,6 +143,8 @@ pub(super) struct Tally {
     client_writes: u64,
     rows: RowsByFile,
     latest: VecDeque<Committed>,
+    /// See [`TransactionCount::unlisted_times_us`].
+    unlisted_times_us: VecDeque<i64>,
     /// Whether a transaction may have begun before the scan.
     is_any_partial: bool,
     is_overwritten: bool,
@@ -160,6 +169,7 @@ impl Tally {
             client_writes: 0,
             rows: RowsByFile::new(),
             latest: VecDeque::new(),
+            unlisted_times_us: VecDeque::new(),
             is_any_partial: false,
             is_overwritten: false,
             unlogged_tables: plan
@@ -250,12 +260,16 @@ impl Tally {
         for update in &work.catalog_updates {
             self.catalog.commit(update);
         }
+        let (client_writes, is_labs_own) = self.take_client_writes(&mut work);
         if record.lsn < self.from {
+            if !is_labs_own {
+                self.add_unlisted(ending.time_us);
+            }
             return;
         }
 
         self.is_overwritten = self.overwritten_since_us.is_some_and(|since| ending.time_us >= since);
-        let is_labs_own = self.take_client_writes(&mut work);
+        self.client_writes += client_writes;
         if is_labs_own {
             return;
         }
@@ -264,21 +278,36 @@ impl Tally {
         self.is_any_partial |= !self.has_begun_within_scan(&ending);
         work.rows.retain(|(_, rows)| rows.total() > 0);
         if work.rows.is_empty() && !work.has_ddl {
-            return;
+            return self.add_unlisted(ending.time_us);
         }
 
         self.transactions += 1;
         for (file, rows) in &work.rows {
             self.rows.entry(*file).or_default().add(*rows);
         }
-        if self.latest.len() == MAX_LISTED {
-            self.latest.pop_front();
+        if self.latest.len() == MAX_LISTED
+            && let Some(oldest) = self.latest.pop_front()
+        {
+            self.add_unlisted(oldest.time_us);
         }
-        self.latest.push_back((ending.xid, record.lsn, work.rows));
+        self.latest.push_back(Committed {
+            xid: ending.xid,
+            lsn: record.lsn,
+            time_us: ending.time_us,
+            rows: work.rows,
+        });
     }
 
-    /// Counts the rows of the lab's clients, and removes them from `work`. Returns whether it has nothing else.
-    fn take_client_writes(&mut self, work: &mut Work) -> bool {
+    fn add_unlisted(&mut self, time_us: i64) {
+        let times = &mut self.unlisted_times_us;
+        times.insert(times.partition_point(|earlier| *earlier <= time_us), time_us);
+        if times.len() > MAX_LISTED {
+            times.pop_front();
+        }
+    }
+
+    /// Removes the rows of the lab's clients from `work`. Returns their number, and whether it has nothing else.
+    fn take_client_writes(&self, work: &mut Work) -> (u64, bool) {
         let mut writes = 0;
         for (file, rows) in &mut work.rows {
             if self.catalog.kind_of(*file) == Kind::Writes {
@@ -286,13 +315,13 @@ impl Tally {
             }
         }
 
-        self.client_writes += writes;
         if writes > 0 {
             // A client may change shared rows in the same transaction.
             work.rows
                 .retain(|(file, rows)| rows.total() > 0 && self.catalog.kind_of(*file) != Kind::SharedRows);
         }
-        (writes > 0 || work.has_ignored_rows) && work.rows.is_empty() && !work.has_ddl
+        let is_labs_own = (writes > 0 || work.has_ignored_rows) && work.rows.is_empty() && !work.has_ddl;
+        (writes, is_labs_own)
     }
 
     fn has_begun_within_scan(&self, ending: &Ending) -> bool {
@@ -326,10 +355,11 @@ impl Tally {
             };
         }
 
-        let listed = |(xid, lsn, rows): &Committed| Transaction {
-            xid: *xid,
-            lsn: *lsn,
-            tables: self.name_tables(rows.iter().copied(), has_all_ddl),
+        let listed = |committed: &Committed| Transaction {
+            xid: committed.xid,
+            lsn: committed.lsn,
+            time_us: Some(committed.time_us),
+            tables: self.name_tables(committed.rows.iter().copied(), has_all_ddl),
             statement: None,
             is_acknowledged: false,
         };
@@ -337,6 +367,7 @@ impl Tally {
             transactions: self.transactions,
             tables: self.name_tables(self.rows.clone(), has_all_ddl),
             latest: self.latest.iter().map(listed).collect(),
+            unlisted_times_us: self.unlisted_times_us.into(),
             client_writes: self.client_writes,
             is_exact: !self.is_any_partial && !self.has_unread_database,
             unlogged_tables: self.unlogged_tables,

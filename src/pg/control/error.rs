@@ -21,8 +21,17 @@ pub struct ServerError {
     /// The primary message.
     pub message: String,
     pub detail: Option<String>,
+    pub hint: Option<String>,
     /// The routine in PostgreSQL's source that reported it; never translated.
     pub routine: String,
+}
+
+impl ServerError {
+    /// The lines that psql prints below the message.
+    pub fn further_lines(&self) -> impl Iterator<Item = String> {
+        let detail = self.detail.iter().map(|text| format!("DETAIL: {text}"));
+        detail.chain(self.hint.iter().map(|text| format!("HINT: {text}")))
+    }
 }
 
 impl fmt::Display for ServerError {
@@ -63,6 +72,7 @@ impl From<tokio_postgres::Error> for ControlError {
                 code: escape_control_chars(db.code().code()),
                 message: escape_control_chars(db.message()),
                 detail: db.detail().map(escape_control_chars),
+                hint: db.hint().map(escape_control_chars),
                 routine: db.routine().map_or_default(escape_control_chars),
             }));
         }

@@ -20,7 +20,7 @@ use tokio_postgres::types::{FromSql, PgLsn};
 
 use crate::control::record::RecordFields;
 use crate::control::session::{ControlSession, LoadedSettings, SenderNames, ServerIdentity};
-use crate::control::{Control, ControlError, archive, setup};
+use crate::control::{Control, ControlError, archive, login_level, setup};
 use crate::sql;
 use crate::sql::sample::SampleQuery;
 
@@ -53,6 +53,7 @@ impl Control {
                 && let Some(setup) = &mut sample.setup
             {
                 setup.subscriptions = read_subscriptions(session, max_age).await?;
+                sample.settings.login_level = login_level::read(session).await?;
             }
             Ok(sample)
         };
@@ -208,6 +209,7 @@ async fn read_settings(session: &ControlSession) -> Result<LoadedSettings, Contr
         node: NodeSettings {
             synchronous_commit: sanitized_column(&row, 0)?,
             synchronous_standby_names: sanitized_column(&row, 8)?,
+            login_level: None,
             wal_sender_timeout_ms: parse_milliseconds(column_value(&row, 9)?)?,
             wal_receiver_timeout_ms: parse_milliseconds(column_value(&row, 10)?)?,
             wal_receiver_status_interval_ms: parse_milliseconds(column_value(&row, 11)?)?,
@@ -518,6 +520,7 @@ fn parse_waiting_commit(text: &str) -> Result<WaitingCommit, ControlError> {
         age_us: row.next_microseconds()?.unwrap_or_default(),
         application: row.next_sanitized_text()?,
         query: row.next_statement()?,
+        xid: row.parse_next()?,
     })
 }
 

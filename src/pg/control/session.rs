@@ -10,6 +10,7 @@ use replab_model::cluster::archive::ArchiveMode;
 use replab_model::cluster::nodes::recovery::RecoveryTarget;
 use replab_model::cluster::nodes::sample::NodeSettings;
 use replab_model::cluster::nodes::setup::{DataCopy, Source};
+use replab_model::cluster::work::commit_level::DefaultLevel;
 use replab_model::{Lsn, escape_control_chars, lock_ignoring_poison};
 use tokio::sync::OnceCell;
 use tokio_postgres::{Client, Error, Row, SimpleQueryMessage, Statement, ToStatement};
@@ -47,6 +48,8 @@ pub(super) struct SampleCache {
     pub(super) written_timeline: Option<u32>,
     /// When the server was last seen without subscriptions. None if it has some, or wasn't asked.
     pub(super) no_subscriptions_at: Option<Instant>,
+    /// When the level of the clients' role or database was last read, and what it was.
+    pub(super) login_level: Option<(Instant, Option<DefaultLevel>)>,
 }
 
 /// Settings that are read once after each reload.

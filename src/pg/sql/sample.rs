@@ -37,7 +37,8 @@ const OF_PRIMARY: &str = "pg_current_wal_lsn() AS wal, pg_current_wal_flush_lsn(
 /// A backend's wait event is read later than its state, so one that was still idle would have the age of its previous
 /// statement. A lightweight lock is called `SyncRep` too, and WAL senders wait for it.
 const WAITING_COMMITS: &str = "\
-ARRAY(SELECT ROW(pid, date_part('epoch', clock_timestamp() - query_start), application_name, left(query, 120))::text
+ARRAY(SELECT ROW(pid, date_part('epoch', clock_timestamp() - query_start), application_name, left(query, 120),
+        CASE WHEN application_name NOT LIKE 'replab writer%' THEN backend_xid END)::text
     FROM pg_stat_get_activity(NULL) WHERE wait_event_type = 'IPC' AND wait_event = 'SyncRep' AND state NOT LIKE 'idle%') AS waiting";
 
 /// The name of a primary's current WAL file, which begins with its timeline. That can't change while it runs.

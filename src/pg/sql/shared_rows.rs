@@ -109,8 +109,12 @@ pub const SKIP_ISSUED_KEYS: &str = "SELECT setval('replab.keys', nextval('replab
 /// wants. A changed row's value names the write. A client's number shows its group (`CLIENTS_PER_GROUP`), and each
 /// group has its own keys.
 pub fn writer_statement(mix: Option<WriteMix>) -> String {
+    let insert = format!(
+        "{} RETURNING pg_catalog.current_setting('synchronous_commit')",
+        super::INSERT
+    );
     let Some(WriteMix { updates, deletes, rows }) = mix else {
-        return super::INSERT.to_owned();
+        return insert;
     };
 
     let changes = updates + deletes;
@@ -129,8 +133,7 @@ WITH dice AS MATERIALIZED (
     INSERT INTO replab.items (id, value)
     SELECT {MAX_CONFLICT_KEY} + {MAX_GROUPS} * nextval('replab.keys') + ($1 - 1) / {CLIENTS_PER_GROUP}, text FROM dice, told WHERE n < {changes} AND NOT full_house
 )
-{}",
-        super::INSERT
+{insert}"
     )
 }
 

@@ -24,3 +24,10 @@ pub fn describe_wait(pid: i32) -> String {
 FROM pg_stat_get_activity({pid}) w"
     )
 }
+
+/// A row for each session that is waiting for a lock: its process id, a blank, and that of the first one in its way.
+pub const BLOCKED_SESSIONS: &str = "SELECT pid || ' ' || (pg_blocking_pids(pid))[1] FROM pg_stat_get_activity(NULL) WHERE wait_event_type = 'Lock' ORDER BY pid";
+
+pub fn cancel_backend(pid: i32) -> String {
+    format!("SELECT pg_cancel_backend({pid})")
+}

@@ -2,12 +2,14 @@
 
 use replab_model::cluster::command::{Command, CommandOrigin, Sql};
 use replab_model::cluster::messages::{LabConfig, Msg, Playback};
+use replab_model::cluster::nodes::psql::{ConnectionId, PsqlEvent};
 use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::{Lab, NodeName, OpId, Stamp};
 use replab_scenario::draft::DraftStep;
 
 use crate::Entry;
 use crate::as_scenario::facts::{self, Fact, History};
+use crate::as_scenario::psql::{PsqlTranslator, Translation, copies_from_psql};
 
 /// A command of the user.
 #[derive(Debug)]
@@ -15,6 +17,10 @@ pub(super) struct Action {
     pub command: Command,
     pub at: Stamp,
     ops: Vec<OpId>,
+    /// The connection of psql on which it was typed.
+    connection: Option<ConnectionId>,
+    /// Whether an error in it would have aborted a transaction.
+    may_be_in_transaction: bool,
     /// None if it was still in progress at the end.
     pub ended: Option<Stamp>,
     pub has_failed: bool,
@@ -49,11 +55,11 @@ impl Action {
         }
     }
 
-    /// Whether it is a statement with a syntax error or a wrong name. In a session, even that has an effect.
+    /// Whether it is a statement with a syntax error or a wrong name. In a transaction, even that has an effect.
     fn is_typo(&self) -> bool {
         const INSUFFICIENT_PRIVILEGE: &str = "42501";
         let is_invalid = |code: &str| code.starts_with("42") && code != INSUFFICIENT_PRIVILEGE;
-        self.sqlstate.as_deref().is_some_and(is_invalid) && self.command.sql().is_some_and(|sql| sql.session.is_none())
+        self.sqlstate.as_deref().is_some_and(is_invalid) && !self.may_be_in_transaction
     }
 }
 
@@ -67,6 +73,7 @@ pub(super) struct Transcript {
     pub final_checks: Vec<DraftStep>,
     lab: Lab,
     history: History,
+    psql: PsqlTranslator,
     /// Whether the lab has begun to heal the cluster for its report.
     is_closing: bool,
 }
@@ -108,15 +115,17 @@ impl Transcript {
                 self.apply_playback(entry);
                 return;
             }
+            Msg::Psql(id, PsqlEvent::Sent(text)) if !copies_from_psql(text) => {
+                self.apply_statement_of_psql(*id, &text.clone(), entry);
+                return;
+            }
             _ => None,
         };
 
         let at = entry.at;
         let is_tick = entry.msg == Msg::Tick;
         if command.is_some() {
-            self.is_closing = false;
-            self.lab.advance_clock(at);
-            self.sample_screen();
+            self.sample_screen_before_command(at);
         }
         let command = command.map(|command| self.without_elected_name(command));
         let submitted = entry.apply_to(&mut self.lab).submitted;
@@ -128,6 +137,33 @@ impl Transcript {
         if is_tick {
             self.sample_screen();
         }
+    }
+
+    fn sample_screen_before_command(&mut self, at: Stamp) {
+        self.is_closing = false;
+        self.lab.advance_clock(at);
+        self.sample_screen();
+    }
+
+    fn apply_statement_of_psql(&mut self, id: ConnectionId, text: &str, entry: Entry) {
+        self.sample_screen_before_command(entry.at);
+        entry.apply_to(&mut self.lab);
+        let Some(psql) = self.lab.shared.psql_sessions.get(&id).cloned() else {
+            return;
+        };
+
+        let command = match self.psql.translate(id, &psql, text) {
+            Translation::New(command) => command,
+            Translation::Extended(command) => {
+                if let Some(at) = self.actions.iter().rposition(|action| action.connection == Some(id)) {
+                    self.actions.remove(at);
+                }
+                command
+            }
+        };
+        let action = self.add_action(self.without_elected_name(command), Vec::from_iter(psql.op));
+        action.connection = Some(id);
+        action.may_be_in_transaction = psql.state.is_in_transaction();
     }
 
     /// A jump in a lesson creates a new cluster.
@@ -150,9 +186,11 @@ impl Transcript {
         }
     }
 
-    fn add_action(&mut self, command: Command, ops: Vec<OpId>) {
+    fn add_action(&mut self, command: Command, ops: Vec<OpId>) -> &mut Action {
         self.history.record_command(&command);
-        self.actions.push(Action {
+        self.actions.push_mut(Action {
+            connection: None,
+            may_be_in_transaction: command.sql().is_some_and(|sql| sql.session.is_some()),
             command,
             at: self.lab.shared.now,
             ops,
@@ -164,7 +202,7 @@ impl Transcript {
             facts: Vec::new(),
             checks: Vec::new(),
             heading: None,
-        });
+        })
     }
 
     fn sample_screen(&mut self) {

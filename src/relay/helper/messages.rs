@@ -35,6 +35,8 @@ pub(super) struct DesiredRelayState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum RelayUpstream {
     At(SocketAddr),
+    /// At this address of the lab's own process.
+    InLab(SocketAddr),
     Down,
 }
 

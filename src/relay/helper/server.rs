@@ -7,21 +7,18 @@ use std::io;
 use std::os::fd::AsFd as _;
 use std::time::Duration;
 
-use tokio::io::{
-    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, WriteHalf,
-    copy_bidirectional, join, split,
-};
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, BufReader, WriteHalf, join, split};
 use tokio::net::unix::pipe;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{MissedTickBehavior, interval};
 use yamux::Mode;
 
-use crate::dial::{DIAL_TIMEOUT, DialTarget, connect_tcp};
+use crate::dial::DialTarget;
 use crate::helper::messages::{
     CONTROL_STREAM, DesiredRelayState, HelperReport, HelperRequest, RelayUpstream, send_json_lines,
 };
-use crate::streams::{Tunnel, multiplex};
+use crate::streams::{Tunnel, Tunnels, multiplex, tunnel_to_address};
 use crate::{ListenAddress, Relay, RelayStats, RelayTrace, relay_runtime};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
@@ -40,13 +37,15 @@ fn stdio() -> io::Result<impl AsyncRead + AsyncWrite + Unpin> {
 }
 
 async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
-    let (_opener, mut incoming, multiplexer) = multiplex(stream, Mode::Server);
+    let (opener, mut incoming, multiplexer) = multiplex(stream, Mode::Server);
+    let to_lab = Tunnels::default();
+    to_lab.set_opener(Some(opener));
     let work = async {
         let mut tunnels = JoinSet::new();
         loop {
             tokio::select! {
                 Some(tunnel) = incoming.recv() => {
-                    tunnels.spawn(serve_tunnel(tunnel));
+                    tunnels.spawn(serve_tunnel(tunnel, to_lab.clone()));
                 }
                 Some(Ok(Some(done))) = tunnels.join_next() => return done,
             }
@@ -60,12 +59,12 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
 }
 
 /// Dispatches one connection by its first byte. Returns Some with the result if it was the control connection.
-async fn serve_tunnel(mut tunnel: Tunnel) -> Option<io::Result<()>> {
+async fn serve_tunnel(mut tunnel: Tunnel, to_lab: Tunnels) -> Option<io::Result<()>> {
     match tunnel.read_u8().await.ok()? {
-        CONTROL_STREAM => Some(serve_control(tunnel).await),
+        CONTROL_STREAM => Some(serve_control(tunnel, &to_lab).await),
         address_len => {
             // The failure of one connection doesn't end the helper.
-            let _ = tunnel_to_address(tunnel, address_len).await;
+            let _ = tunnel_to_address(tunnel, address_len, |_| true).await;
             None
         }
     }
@@ -93,12 +92,13 @@ impl HostedRelay {
         })
     }
 
-    fn apply(&mut self, desired: DesiredRelayState) {
+    fn apply(&mut self, desired: DesiredRelayState, to_lab: &Tunnels) {
         self.relay.set_faults(desired.faults);
         self.relay.set_trace(desired.trace);
         if desired.upstream != self.applied.upstream {
             let target = desired.upstream.as_ref().map(|upstream| match upstream {
                 RelayUpstream::At(address) => DialTarget::Tcp(*address),
+                RelayUpstream::InLab(address) => DialTarget::Sidecar(to_lab.clone(), *address),
                 RelayUpstream::Down => DialTarget::Down,
             });
             self.dial.send_replace(target);
@@ -115,7 +115,7 @@ impl HostedRelay {
     }
 }
 
-async fn serve_control(control_tunnel: Tunnel) -> io::Result<()> {
+async fn serve_control(control_tunnel: Tunnel, to_lab: &Tunnels) -> io::Result<()> {
     let (read, mut write) = split(control_tunnel);
     let mut requests = BufReader::new(read).lines();
     let mut relays: BTreeMap<u16, HostedRelay> = BTreeMap::new();
@@ -136,8 +136,8 @@ async fn serve_control(control_tunnel: Tunnel) -> io::Result<()> {
                 relays.remove(&port);
             }
             Some(HelperRequest::Relay(port, Some(desired))) => match relays.entry(port) {
-                Entry::Occupied(known) => known.into_mut().apply(desired),
-                Entry::Vacant(slot) => slot.insert(HostedRelay::open(port)?).apply(desired),
+                Entry::Occupied(known) => known.into_mut().apply(desired, to_lab),
+                Entry::Vacant(slot) => slot.insert(HostedRelay::open(port)?).apply(desired, to_lab),
             },
             Some(HelperRequest::Count(number)) => send_changed_counters(&mut write, &mut relays, Some(number)).await?,
             None => send_changed_counters(&mut write, &mut relays, None).await?,
@@ -175,17 +175,4 @@ async fn send_changed_counters(
     } else {
         send_json_lines(to, &reports).await
     }
-}
-
-/// Reads an address from the tunnel, connects to it, confirms that with one byte, and then copies in both directions.
-async fn tunnel_to_address(mut tunnel: Tunnel, address_len: u8) -> io::Result<()> {
-    let mut address = vec![0; address_len.into()];
-    tunnel.read_exact(&mut address).await?;
-    let address = String::from_utf8_lossy(&address).parse().map_err(io::Error::other)?;
-
-    let mut upstream = timeout(DIAL_TIMEOUT, connect_tcp(address)).await??;
-    tunnel.write_u8(1).await?;
-
-    copy_bidirectional(&mut tunnel, &mut upstream).await?;
-    Ok(())
 }

@@ -26,7 +26,7 @@ const EXIT_CODE_TIMEOUT: Duration = Duration::from_secs(5);
 const EXIT_CODE_POLL: Duration = Duration::from_millis(10);
 
 /// The shell's script, and the variables that it reads.
-pub(super) fn shell_files(node: &NodeName) -> [NodeFile; 3] {
+pub(super) fn shell_files(node: &NodeName) -> [NodeFile; 4] {
     let environment = ShellEnvironment {
         node,
         data: DATA,
@@ -41,6 +41,7 @@ pub(super) fn shell_files(node: &NodeName) -> [NodeFile; 3] {
         environment.script_file(PROGRAMS),
         environment.variables_file(),
         crate::shell::checks_file(),
+        crate::shell::psqlrc_file(),
     ]
 }
 

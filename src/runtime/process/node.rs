@@ -213,7 +213,7 @@ impl ProcessNode {
         let old = self.port.swap(new, Ordering::Relaxed);
         lock_ignoring_poison(&self.machine.ports).release(old);
         self.events.send(RuntimeEvent::Moved(self.name.clone(), old, new)).await;
-        let [_, variables, _] = self.shell_files();
+        let [_, variables, ..] = self.shell_files();
         self.write_files(&[variables]).await
     }
 

@@ -45,7 +45,7 @@ impl ProcessNode {
     }
 
     /// The shell's script, and the variables that it reads.
-    pub(super) fn shell_files(&self) -> [NodeFile; 3] {
+    pub(super) fn shell_files(&self) -> [NodeFile; 4] {
         let data = self.dirs.data.to_string_lossy();
         let private = self.dirs.private.to_string_lossy();
         let sockets = self.socket_dir();
@@ -69,6 +69,7 @@ impl ProcessNode {
             environment.script_file(&shell_quote(&self.machine.programs.dir().to_string_lossy())),
             environment.variables_file(),
             crate::shell::checks_file(),
+            crate::shell::psqlrc_file(),
         ]
     }
 

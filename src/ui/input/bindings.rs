@@ -3,7 +3,7 @@
 
 use actions::{
     add_standby, cancel_waiting_commit, close_zoom_or_reset_focus, copy_sql_or_journal_entry, go_back_to_previous_text,
-    heal_all, keep_cluster, leave_or_resume_lesson, move_cursor, move_focus, next_lesson, next_step,
+    heal_all, keep_cluster, leave_or_resume_lesson, move_cursor, move_focus, next_commit_level, next_lesson, next_step,
     open_details_or_toggle_zoom, open_history, promote, report_learner_is_stuck, running_lesson, scroll_by_page,
     select_next_group, selected_node_name, show_next_hint, stop_or_start, test_repair, toggle_autoplay, toggle_cut,
     toggle_freeze, toggle_mouse_capture, toggle_replay_pause, toggle_zoom,
@@ -14,6 +14,7 @@ use replab_model::cluster::command::{
 };
 
 use crate::input::keys::{EJECT, Intent, Key};
+use crate::panels::terminal;
 use crate::windows::client::ClientWindow;
 use crate::windows::command::CommandWindow;
 use crate::windows::confirm::ConfirmWindow;
@@ -58,7 +59,7 @@ pub const TABLE: &[KeyBinding] = &[
         .help("freeze the node (connected, but silent), or thaw it"),
     Node.new_binding(&[C('x')], "cut", Action(toggle_cut))
         .hint(4)
-        .help("silently cut it off from its upstream or from the other primaries, or heal that"),
+        .help("silently cut it off from its upstream, or a primary from the other servers; or heal that"),
     Node.new_binding(&[C('p')], "promote", Action(promote))
         .hint(5)
         .help("make this standby a primary; the rule isn't carried over"),
@@ -99,12 +100,12 @@ pub const TABLE: &[KeyBinding] = &[
         Action(|m, v| Ok(MemberCommand::Remove(selected_node_name(m, v)?).into())),
     )
     .help("remove the node and all its data (asks first)"),
-    Node.new_binding(&[C('i')], "SQL", Send(crate::panels::console::sql::open))
+    Node.new_binding(&[C('i')], "psql", Send(terminal::open_psql))
         .hint(16)
-        .help("type SQL for this node in the console; Esc returns to the lab's keys, and then hides it"),
-    Node.new_binding(&[C('$')], "shell", Send(crate::panels::shell::open))
+        .help("open psql on this node; Esc returns to the lab's keys, and then hides it"),
+    Node.new_binding(&[C('$')], "shell", Send(terminal::open_shell))
         .hint(11)
-        .help("open a shell on this node, or on the node that the lesson needs; Ctrl-] leaves the shell running"),
+        .help("open a shell on this node, or on the node that the lesson needs; Esc leaves it running"),
     Node.new_binding(&[C('Y')], "why", Send(WhyWindow::open))
         .offers(&["why"])
         .help("explain why a node is broken, with the evidence and the commands that fix it"),
@@ -130,12 +131,8 @@ pub const TABLE: &[KeyBinding] = &[
         .hint(12)
         .offers(&["sync"])
         .help("edit the synchronous rule, and see what it means"),
-    Rule.new_binding(
-        &[C('l')],
-        "commit level",
-        Action(|m, _| Ok(WorkloadCommand::Commit(m.writer.plan.level.next_level_wrapping()).into())),
-    )
-    .help("cycle the writer's synchronous_commit: off, local, remote_write, on, remote_apply"),
+    Rule.new_binding(&[C('l')], "commit level", Action(next_commit_level))
+        .help("cycle the writer's synchronous_commit through all five levels, and back to the server's"),
     Rule.new_binding(&[C('c')], "cancel", Action(cancel_waiting_commit))
         .help("cancel the commits waiting for a standby; they stay committed on the primary"),
     Writes
@@ -185,7 +182,7 @@ pub const TABLE: &[KeyBinding] = &[
             "watch",
             Open(|m, _| Ok(Box::new(CommandWindow::for_watch(m)))),
         )
-        .help("watch the console's last query, or another one, on all servers side by side; or stop watching"),
+        .help("watch your last query, or another one, on all servers side by side; or stop watching"),
     Lesson
         .new_binding(&[C(' ')], "next", Send(next_step))
         .continuing_lesson()

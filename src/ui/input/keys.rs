@@ -4,7 +4,6 @@ use std::fmt;
 use std::str::FromStr;
 
 use crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers, MouseButton, MouseEvent, MouseEventKind};
-use replab_model::NodeName;
 use replab_model::cluster::command::Command;
 use replab_model::cluster::messages::Playback;
 use replab_model::lessons::script::Bookmark;
@@ -52,7 +51,9 @@ pub enum Key {
     End,
     PageUp,
     PageDown,
+    F2,
     F4,
+    F6,
     F9,
     /// The keys that edit a line by words. Each terminal has its own, with Ctrl or with Alt.
     WordLeft,
@@ -64,8 +65,10 @@ pub enum Key {
 }
 
 /// The keys that print nothing, each with its name and its code in the terminal.
-const NAMED_KEYS: [(Key, &str, KeyCode); 17] = [
+const NAMED_KEYS: [(Key, &str, KeyCode); 19] = [
+    (Key::F2, "F2", KeyCode::F(2)),
     (Key::F4, "F4", KeyCode::F(4)),
+    (Key::F6, "F6", KeyCode::F(6)),
     (Key::F9, "F9", KeyCode::F(9)),
     (Key::Char(' '), "Space", KeyCode::Char(' ')),
     (Key::Enter, "Enter", KeyCode::Enter),
@@ -193,8 +196,8 @@ pub enum Intent {
     Eject(String),
     /// Let browsers see the lab at this address. `off` ends that; without an address it is asked for, or shown.
     Share(String),
-    /// Give the keys to this node's shell, and start it unless it is running.
-    Shell(NodeName),
+    /// Let shells run in this lesson from now on, beginning with this command, if there is one.
+    AllowShell(Option<Command>),
     /// Toggle this pair's "stuck" signal to the teacher.
     Stuck,
     Suspend,
@@ -261,6 +264,15 @@ fn from_mouse_event(event: MouseEvent) -> Option<KeyInput> {
 }
 
 impl Key {
+    /// The terminal's event for a key that [`Key::from_str`] reads.
+    pub fn to_event(self) -> Option<KeyEvent> {
+        if let Self::Char(c) = self {
+            return Some(KeyCode::Char(c).into());
+        }
+        let (.., code) = NAMED_KEYS.iter().find(|(key, ..)| *key == self)?;
+        Some(KeyEvent::from(*code))
+    }
+
     /// What to say if this is a letter of another alphabet, which none of replab's keys is.
     pub(crate) fn layout_hint(self) -> Option<String> {
         const LAST_LATIN_LETTER: char = '\u{24f}';

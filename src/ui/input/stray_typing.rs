@@ -35,13 +35,12 @@ impl View {
             && letter.is_alphabetic()
             && letter != first.letter
             && at_ms.saturating_sub(first.at_ms) < TYPING_MS
-            && !self.has_sql_keys()
             && !self.top_window_expects(letter)
         {
             return Some(first.letter);
         }
 
-        let is_for_lab = self.windows.is_empty() && self.past.is_none() && !self.has_sql_keys();
+        let is_for_lab = self.windows.is_empty() && self.past.is_none() && self.focused_terminal().is_none();
         let may_begin_word = letter.is_alphabetic() || letter == '\\';
         if may_begin_word && model.shared.script.is_some() && is_for_lab {
             self.last_letter = Some(PressedLetter { letter, at_ms });
@@ -97,7 +96,7 @@ impl Window for StrayTypingWindow {
         let typed = prose::fitting_suffix(&self.typed, width);
         let mut lines = vec![prose::clipped_line(typed, theme.code, width)];
         let text =
-            "Your typing was ignored. Close this notice, and press $ for a shell, or i for SQL. Then type it again.";
+            "Your typing was ignored. Close this notice, and press $ for a shell, or i for psql. Then type it again.";
         lines.extend(prose::wrap(text, Style::new(), width));
         widgets::lines(buf, inner, lines);
     }

@@ -134,7 +134,7 @@ fn describe_wait_reason(wait: &BlockedCommit, awaited_standbys: &str, model: Mod
     } else if awaited_standbys.is_empty() {
         "no longer blocked by a rule".to_owned()
     } else if wide {
-        let verb = confirmation_verb(model.writer.plan.level, false);
+        let verb = confirmation_verb(model.writer.level(), false);
         format!("needs {awaited_standbys} to {verb}")
     } else {
         format!("needs {awaited_standbys}")
@@ -176,7 +176,7 @@ fn describe_commit_steps(model: Model) -> Vec<String> {
     let commit = "COMMIT".to_owned();
     let flush = format!("{} flushes it", server_name(model));
     let answer = ANSWER_STEP.to_owned();
-    let level = model.writer.plan.level;
+    let level = model.writer.level();
     let rule = model.write_target_rule().unwrap_or_default();
 
     match (level, &rule) {
@@ -232,7 +232,7 @@ fn explain_no_waiting_commits(model: Model) -> String {
 
     let name = &server.name;
     let is_off =
-        || model.write_target_rule().is_some_and(|rule| !rule.is_on()) || !model.writer.plan.level.waits_for_standbys();
+        || model.write_target_rule().is_some_and(|rule| !rule.is_on()) || !model.writer.level().waits_for_standbys();
     match server.state {
         // Clients that waited there have lost their connections.
         NodeState::Exited(_) => format!("{name} is down. Commits waiting there got no answer."),

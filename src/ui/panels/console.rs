@@ -1,25 +1,22 @@
 //! The console: the one place below the picture in which the user types. It has the `:` prompt while that is open, and
-//! otherwise either the SQL console or a shell.
-//!
-//! Only a console that is on the screen takes keys. If a lesson's text needs its rows, the keys go to the lab until it is
-//! back.
+//! otherwise the terminals. Replays and viewers have none, and show the user's statements there instead.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::widgets::{Borders, Widget};
-use replab_model::lessons::script::Script;
 use replab_model::{Lab, Model};
 
-use crate::panels::shell::{self, ExpectedKey};
-use crate::screen::layout::{self, MIN_SIZE};
+use crate::input::keys::KeyInput;
+use crate::panels::terminal::{self, ExpectedKey};
+use crate::screen::layout::{self, ScreenLayout};
 use crate::theme::Theme;
 use crate::view::{Panel, View};
 use crate::widgets;
 use crate::windows::command::CommandWindow;
 
-pub(crate) mod scrollback;
-pub mod sql;
+pub(crate) mod by_hand;
+mod statements;
 
 impl View {
     /// The `:` prompt, if it is open. A question may lie on top of it.
@@ -28,69 +25,69 @@ impl View {
         windows.find_map(|window| (window.as_ref() as &dyn std::any::Any).downcast_ref())
     }
 
-    /// Whether the SQL console or a shell is open, with or without the keys.
+    /// Whether it has a terminal, with or without the keys, or the user's statements.
     pub(crate) fn has_open_console(&self) -> bool {
-        (self.sql.node.is_some() && !self.shows_earlier_text) || self.shown_shell().is_some()
-    }
-
-    /// Whether the keys go to whichever of those two is open.
-    pub(crate) fn is_console_focused(&self) -> bool {
-        let is_live = self.past.is_none() && !self.shows_earlier_text;
-        self.focus == Panel::Console && self.windows.is_empty() && is_live && !self.is_console_displaced
+        self.current_terminal().is_some() || self.shows_statements
     }
 
     /// Whether letters are typed, and so aren't the lab's keys.
     pub(crate) fn is_typing(&self) -> bool {
-        self.prompt().is_some() || (self.is_console_focused() && self.has_open_console())
-    }
-
-    /// Gives the keys to the console.
-    pub(crate) fn enter_console(&mut self) {
-        self.zoom = false;
-        self.large = false;
-        self.shell.is_used_since_text = true;
-        self.is_console_displaced = false;
-        self.focus_on(Panel::Console);
-    }
-
-    /// Gives the keys back to the lab; the arrows then select a node.
-    pub fn leave_console(&mut self) {
-        self.zoom = false;
-        self.focus_on(Panel::Cluster);
+        self.prompt().is_some() || self.focused_terminal().is_some()
     }
 
     /// The key to press before Space or a digit reaches the lesson. None if they do now, as from an empty prompt.
     pub(crate) fn key_back_to_lesson(&self, model: Model) -> Option<&'static str> {
         let script = model.shared.script.as_ref()?;
-        let is_expected = ExpectedKey::of(script, model) != ExpectedKey::None;
         if !self.windows.is_empty() {
-            Some("Esc")
-        } else if let Some(shell) = self.focused_shell() {
-            (!is_expected || !shell.is_at_empty_prompt()).then_some("Ctrl-]")
+            return Some("Esc");
+        }
+
+        let terminal = self.focused_terminal()?;
+        if ExpectedKey::of(script, model).is_typed() && terminal.is_idle() {
+            None
+        } else if terminal.emulator.is_full_screen() {
+            Some("Ctrl-]")
         } else {
-            let takes_them = self.has_sql_keys() && (!is_expected || !self.sql.input.text().is_empty());
-            takes_them.then_some("Esc")
+            Some("Esc")
         }
     }
 
-    /// Notes whether the console is on the screen. Called before each frame.
-    pub(crate) fn sync_console(&mut self, lab: &Lab) {
-        if self.hides_panels(lab.group_at(self.group)) {
-            self.close_sql_console();
+    /// Scrolls the lesson's text down by so many lines, or up.
+    pub fn scroll_lesson(&mut self, lab: &Lab, lines: isize) {
+        let model = lab.group_at(self.group);
+        let screen = layout::layout_at_last_size(lab, self);
+        let Some(pane) = screen.pane(Panel::Lesson) else {
+            return;
+        };
+
+        let first = crate::panels::lesson::first_line_shown(pane.area, model, self);
+        self.scroll.insert(Panel::Lesson, first.saturating_add_signed(lines));
+    }
+
+    /// Scrolls with the wheel, without moving the keys into the console or out of it. Returns whether it took the input.
+    pub(crate) fn handle_wheel_near_console(&mut self, lab: &Lab, input: &KeyInput) -> bool {
+        let KeyInput::Wheel { is_up, column, row } = *input else {
+            return false;
+        };
+        if !self.windows.is_empty() || !self.has_open_console() {
+            return false;
         }
 
-        let is_too_small = self.size.0 < MIN_SIZE.0 || self.size.1 < MIN_SIZE.1;
-        self.is_console_displaced = self.focus == Panel::Console
-            && (is_too_small || layout::layout_at_last_size(lab, self).pane(Panel::Console).is_none());
-        // After a turn with the lab's keys, the console must not take the keys back unasked.
-        let model = lab.group_at(self.group);
-        let needs_lab_keys = |script: &Script| script.is_learners_turn() && script.shells_of_step(model).is_empty();
-        if self.is_console_displaced && lab.shared.lesson().is_some_and(needs_lab_keys) {
-            self.leave_console();
+        let panes = layout::layout_at_last_size(lab, self).panes;
+        let under_mouse = panes.iter().find(|pane| pane.area.contains((column, row).into()));
+        let lines = if is_up { -1 } else { 1 };
+        match under_mouse.map(|pane| (pane.panel, pane.area)) {
+            Some((Panel::Console, area)) if self.shows_statements => statements::scroll_back(-lines, area, lab, self),
+            Some((Panel::Console, area)) => {
+                let id = self.terminal_at(area, column, row);
+                if let Some(terminal) = id.and_then(|id| self.terminals.get_mut(id)) {
+                    terminal.emulator.scroll_back(-lines);
+                }
+            }
+            Some((Panel::Lesson, _)) => self.scroll_lesson(lab, lines),
+            _ => return self.focus == Panel::Console,
         }
-        if self.shown_shell().is_none() || self.focused_shell().is_some() {
-            self.shell.first_unseen_entry = lab.shared.journal.total_entries_written();
-        }
+        true
     }
 }
 
@@ -98,10 +95,10 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
     widgets::clear_area(buf, area, &view.theme);
     if let Some(prompt) = view.prompt() {
         prompt.render(buf, area, lab, view);
-    } else if let Some(node) = &view.sql.node {
-        sql::render(buf, area, node, lab, view);
+    } else if view.shows_statements {
+        statements::render(buf, area, lab, view);
     } else {
-        shell::render(buf, area, lab, view);
+        terminal::render::render(buf, area, lab, view);
     }
 }
 
@@ -114,18 +111,30 @@ pub(crate) fn draw_title(buf: &mut Buffer, area: Rect, title: String, has_keys: 
     widgets::skip_top_rows(area, 1)
 }
 
-/// The last line while the console has the keys: the few keys that aren't typed.
-pub(crate) fn draw_key_hints(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
-    let hints = if view.prompt().is_some() {
-        CommandWindow::key_hints()
-    } else if let Some(shell) = view.focused_shell() {
-        shell::key_hints(shell, model, view)
-    } else {
-        sql::key_hints(model, view)
+/// The last line while the console has the keys: the few keys that aren't typed. A terminal that has lent its rows to the
+/// lesson keeps its title here.
+pub(crate) fn draw_key_hints(buf: &mut Buffer, screen: &ScreenLayout, model: Model, view: &View) {
+    let theme = &view.theme;
+    let mut hints = Vec::new();
+    let keys = match view.focused_terminal() {
+        Some(focused) => {
+            if screen.pane(Panel::Console).is_none() {
+                let title = terminal::render::title(focused);
+                hints.push([span!(theme.key.reversed(); "▸{title} "), span!(" typing shows it  ")]);
+            }
+            terminal::render::key_hints(focused, model, view)
+        }
+        None => Vec::from_iter(
+            CommandWindow::key_hints()
+                .into_iter()
+                .map(|(key, label)| (key.to_owned(), label)),
+        ),
     };
 
-    let spans = hints
-        .into_iter()
-        .map(|(key, label)| [span!(view.theme.key; "{key}"), span!(" {label}  ")]);
-    widgets::line(buf, area, widgets::hint_line(spans, usize::from(area.width) + 2));
+    hints.extend(
+        keys.iter()
+            .map(|(key, label)| [span!(theme.key; "{key}"), span!(" {label}  ")]),
+    );
+    let available = usize::from(screen.hints.width) + 2;
+    widgets::line(buf, screen.hints, widgets::hint_line(hints.into_iter(), available));
 }

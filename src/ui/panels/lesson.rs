@@ -229,7 +229,9 @@ pub(crate) fn essential_height(area: Rect, model: Model, view: &View) -> u16 {
         .and_then(|step| step.hints.get(script.hints.checked_sub(1)?));
     let text_height = match last_hint {
         Some(hint) if script.has_open_task() => {
-            markdown::render(&text::as_hint(hint), usize::from(page.text.width), &view.theme).len() + 1
+            let lines = markdown::render(&text::as_hint(hint), usize::from(page.text.width), &view.theme);
+            // A text with pages has at least two lines, and a rule below them.
+            lines.len().max(2) + 1
         }
         _ => filled_line_count(&page.lines).max(2),
     };
@@ -627,6 +629,11 @@ fn finished_lesson_lines(script: &Script, width: usize, view: &View) -> Vec<Line
         "N next lesson  "
     } else {
         ""
+    };
+    let next = if view.focused_terminal().is_some() {
+        format!("Esc, then {next}")
+    } else {
+        next.to_owned()
     };
     let whole = format!("{sign} Finished: {}.", parts.join(", "));
 

@@ -24,7 +24,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) ->
     } else {
         "heartbeat off"
     };
-    let level = format!("synchronous_commit {}", model.writer.plan.level);
+    let level = format!("synchronous_commit {}", model.writer.describe_level());
     let note = if area.width >= 64 {
         format!("{beat} · {level}")
     } else {

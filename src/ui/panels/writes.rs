@@ -177,7 +177,7 @@ fn describe_plan(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>
     let level = if width < 60 {
         String::new()
     } else {
-        format!(" · synchronous_commit {}", plan.level)
+        format!(" · synchronous_commit {}", model.writer.describe_level())
     };
     let rate = metrics::format_rate(model.commit_rate());
     let whole = format!(" now · {wanted} · {target}{mix}{level}");

@@ -148,7 +148,7 @@ impl<'a> Status<'a> {
 
         // A journal entry must not cover what is being typed, or the menu that resolves the conflict that it reports.
         let is_in_use =
-            view.prompt().is_some() || view.sql.node.is_some() || view.top_window::<SharedRowsWindow>().is_some();
+            view.prompt().is_some() || view.has_open_console() || view.top_window::<SharedRowsWindow>().is_some();
         if view.toast.is_none() && is_in_use {
             return;
         }

@@ -13,6 +13,7 @@ use crate::widgets::{skip_top_rows, split_columns, top_rows};
 mod console;
 pub(crate) mod lesson;
 mod sandbox;
+pub(crate) mod terminals;
 mod transcript;
 mod without_panels;
 
@@ -42,8 +43,6 @@ pub(crate) struct ScreenLayout {
     pub hints: Rect,
     /// The row above the keys. It has the time bar while the past is shown, and is a part of the body otherwise.
     pub timeline: Rect,
-    /// The rows of the shell's terminal. Its pane may show fewer.
-    pub terminal_rows: u16,
 }
 
 impl ScreenLayout {
@@ -88,7 +87,6 @@ pub(crate) fn divide_screen(area: Rect, lab: &Lab, view: &View) -> ScreenLayout 
         status,
         summary: Rect::default(),
         lesson_title_y: None,
-        terminal_rows: body.height.saturating_sub(1),
     };
     allocator.lay_out_body(body);
     if view.prompt().is_some() && !allocator.is_placed(Panel::Console) {
@@ -110,7 +108,6 @@ pub(crate) fn divide_screen(area: Rect, lab: &Lab, view: &View) -> ScreenLayout 
         body,
         hints,
         timeline,
-        terminal_rows: allocator.terminal_rows,
     }
 }
 
@@ -142,7 +139,6 @@ struct PaneAllocator<'a> {
     summary: Rect,
     /// The line on which the lesson's panel begins, if that is known before the panels above it are placed.
     lesson_title_y: Option<u16>,
-    terminal_rows: u16,
 }
 
 impl PaneAllocator<'_> {

@@ -179,7 +179,7 @@ fn predicted_loss(situation: &Situation, model: Model, view: &View) -> Option<Va
     // A healthy asynchronous standby is a write or two behind now and then, and the colour mustn't flicker with that.
     let estimate = view.loss_estimate.steadied(model.estimate_loss(&takeover), model);
     let is_usual =
-        matches!(situation, Situation::Ok | Situation::Settling(_)) && model.writer.plan.level != CommitLevel::Off;
+        matches!(situation, Situation::Ok | Situation::Settling(_)) && model.writer.level() != CommitLevel::Off;
     let style = if estimate.is_loss() && !is_usual {
         theme.warn
     } else {

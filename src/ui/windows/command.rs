@@ -38,10 +38,11 @@ impl CommandWindow {
         }
     }
 
-    /// Offers to watch the SQL console's last query. If that is being watched already, it offers the end of the watch.
+    /// Offers to watch the user's last query. If that is being watched already, it offers the end of the watch.
     pub fn for_watch(model: Model) -> Self {
         let watched = model.shared.watch.as_ref().map(|watch| watch.query.as_str());
-        let argument = match model.shared.last_query_of_user() {
+        let last_query = model.shared.last_query_of_user();
+        let argument = match last_query.as_deref() {
             Some(query) if Some(query) != watched => query,
             _ if watched.is_some() => "off",
             _ => WATCH_EXAMPLE,

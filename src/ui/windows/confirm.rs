@@ -14,6 +14,7 @@ use replab_model::{Lab, LabStage, Model, Node};
 
 use crate::input::bindings::instructions::binding_for_command;
 use crate::input::keys::{Intent, Key, QuitMode};
+use crate::panels::terminal::TerminalRequest;
 use crate::saved_progress::describe_resuming;
 use crate::text::prose;
 use crate::view::{Panel, Request, View, Window, WindowOutcome};
@@ -28,6 +29,8 @@ const QUIT_QUESTION: &str = "What should happen to the servers? Kept servers con
     will connect to each other directly. On exit, replab prints how to reach and remove them.";
 const GIVE_UP_WARNING: &str = "There are no more hints. If you give up, the lesson continues, and this task won't \
     earn any points in this attempt.";
+pub const SHELL_WARNING: &str = "This lesson isn't built in, and may have left functions in the database. In a shell, \
+    psql would run them as a superuser, which lets them run any program where the servers are.";
 const UNSAVED_HAND_IN: &str = "Your hand-in isn't saved yet, so quitting now may lose your latest work.";
 
 /// The positions of the answers to a yes-or-no question.
@@ -49,8 +52,17 @@ pub enum Confirmation {
     Next(String),
     /// Whether to give up the open task.
     GiveUp,
+    /// Whether shells may run in a stranger's lesson, and what to do first.
+    Shell(FirstShell),
     /// Whether to continue this attempt.
     Resume(Box<Bookmark>),
+}
+
+/// What has asked for a shell.
+#[derive(Clone, Debug, PartialEq)]
+pub enum FirstShell {
+    Terminal(TerminalRequest),
+    Command(Command),
 }
 
 #[derive(Debug)]
@@ -80,6 +92,13 @@ impl ConfirmWindow {
         window
     }
 
+    pub(crate) fn for_shell(first: FirstShell) -> Self {
+        Self {
+            question: Confirmation::Shell(first),
+            choice: NO,
+        }
+    }
+
     /// Whether this letter is an answer, and not a part of a word.
     pub(crate) fn is_answered_by(&self, letter: char) -> bool {
         self.question == Confirmation::Quit || "yn".contains(letter)
@@ -87,7 +106,10 @@ impl ConfirmWindow {
 
     /// Whether a letter only selects its answer: the question may have come from a word that was typed for the shell.
     fn needs_enter(&self) -> bool {
-        matches!(self.question, Confirmation::Unasked(_) | Confirmation::GiveUp)
+        matches!(
+            self.question,
+            Confirmation::Unasked(_) | Confirmation::GiveUp | Confirmation::Shell(_)
+        )
     }
 
     /// The letter and the words of each answer.
@@ -96,6 +118,7 @@ impl ConfirmWindow {
             Confirmation::Run(_) | Confirmation::Unasked(_) | Confirmation::Next(_) | Confirmation::GiveUp => {
                 vec![('y', "yes, do it"), ('n', "no")]
             }
+            Confirmation::Shell(_) => vec![('y', "yes, I trust this lesson"), ('n', "no")],
             Confirmation::Resume(_) => vec![('y', "yes, resume"), ('n', "no, start a new attempt")],
             Confirmation::Quit if model.shared.stage == LabStage::Live => {
                 let mut answers = vec![
@@ -118,8 +141,14 @@ impl ConfirmWindow {
         }
     }
 
-    fn intent_for_key(&self, letter: char) -> Option<Intent> {
+    fn answer(&self, letter: char, model: Model, view: &mut View) -> Option<Intent> {
         match (&self.question, letter) {
+            (Confirmation::Shell(FirstShell::Command(command)), 'y') => Some(Intent::AllowShell(Some(command.clone()))),
+            (Confirmation::Shell(FirstShell::Terminal(request)), 'y') => {
+                view.terminals.needs_consent = false;
+                view.open_terminal(request.clone(), model);
+                Some(Intent::AllowShell(None))
+            }
             (Confirmation::Run(command) | Confirmation::Unasked(command), 'y') => {
                 Some(Intent::Command(command.clone()))
             }
@@ -141,6 +170,10 @@ impl ConfirmWindow {
                 let text = "This lesson isn't over. Its lab will be removed.";
                 (format!("Lesson {next} now?"), text.to_owned())
             }
+            Confirmation::Shell(_) => (
+                "Allow shells?".to_owned(),
+                format!("{SHELL_WARNING} The psql of i is safe."),
+            ),
             Confirmation::GiveUp => ("Give up this task?".to_owned(), GIVE_UP_WARNING.to_owned()),
             Confirmation::Resume(bookmark) => ("Resume the lesson?".to_owned(), describe_bookmark(model, bookmark)),
             Confirmation::Quit if model.shared.stage != LabStage::Live => {
@@ -164,7 +197,11 @@ impl Window for ConfirmWindow {
     fn group(&self, lab: &Lab) -> Option<usize> {
         match &self.question {
             Confirmation::Run(command) | Confirmation::Unasked(command) => group_named_by(lab, command),
-            Confirmation::Quit | Confirmation::Next(_) | Confirmation::GiveUp | Confirmation::Resume(_) => None,
+            Confirmation::Quit
+            | Confirmation::Next(_)
+            | Confirmation::GiveUp
+            | Confirmation::Shell(_)
+            | Confirmation::Resume(_) => None,
         }
     }
 
@@ -239,10 +276,10 @@ impl Window for ConfirmWindow {
             Key::Right | Key::Down | Key::Tab => self.choice = wrapped_index(self.choice, 1, choices.len()),
             Key::Enter => {
                 let (letter, _) = choices[self.choice.min(choices.len() - 1)];
-                return WindowOutcome::Close(self.intent_for_key(letter));
+                return WindowOutcome::Close(self.answer(letter, model, view));
             }
             Key::Char(c) if choices.iter().any(|(letter, _)| *letter == c.to_ascii_lowercase()) => {
-                return WindowOutcome::Close(self.intent_for_key(c.to_ascii_lowercase()));
+                return WindowOutcome::Close(self.answer(c.to_ascii_lowercase(), model, view));
             }
             _ => {}
         }
@@ -331,6 +368,11 @@ impl View {
     pub(crate) fn submit(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
         let command = resolve_primary(model, &command)?;
         check_admission(model, &command)?;
+        if command.shell_script().is_some() && self.terminals.needs_consent {
+            self.windows
+                .push(Box::new(ConfirmWindow::for_shell(FirstShell::Command(command))));
+            return Ok(None);
+        }
         if command.split_group().1.facts().traces {
             self.scroll.remove(&Panel::Trace);
             self.focus_on(Panel::Trace);

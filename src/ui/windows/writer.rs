@@ -43,8 +43,9 @@ impl WriterWindow {
                 Rate::PerSecond(n) => adjacent_preset(&RATES, n, increase).map_or(Rate::Max, Rate::PerSecond),
             }),
             2 => {
-                let at = (plan.level as usize).checked_add_signed(if increase { 1 } else { -1 })?;
-                WorkloadCommand::Commit(*CommitLevel::ALL.get(at)?)
+                let current = plan.level.unwrap_or(model.writer.default_level.level);
+                let at = (current as usize).checked_add_signed(if increase { 1 } else { -1 })?;
+                WorkloadCommand::Commit(model.writer.choice_for(*CommitLevel::ALL.get(at)?))
             }
             _ => return Some(pause(model)),
         };
@@ -92,7 +93,11 @@ impl Window for WriterWindow {
                 "write at the same time, each waiting for its answer",
             ),
             ("rate", rate, "total across all clients"),
-            ("synchronous_commit", plan.level.to_string(), "what a commit waits for"),
+            (
+                "synchronous_commit",
+                model.writer.describe_level(),
+                "what a commit waits for",
+            ),
             (
                 "state",
                 if plan.paused { "paused" } else { "writing" }.to_owned(),

@@ -156,10 +156,9 @@ fn focused_shell(screen: &str) -> Option<String> {
     )
 }
 
-/// While a command still runs, the hint about Ctrl-C pushes the one about F12 off the last line.
 fn shell_has_keys(screen: &str) -> bool {
     let key_line = screen.trim_end().lines().last().unwrap_or_default();
-    key_line.contains(phrases::LEAVE_SHELL) || key_line.contains(phrases::CLEAR_LINE)
+    key_line.contains(phrases::LEAVE_SHELL)
 }
 
 /// `pg_stat_file` gives whole seconds, so the lab can't see a change that is made in the second of the last reload.
@@ -339,14 +338,13 @@ impl<S: Screen> Learner<S> {
     /// Without leaving the shell.
     fn continue_after_reading(&mut self) {
         self.terminal.until("the offer to continue", |screen| {
-            let is_in_shell = shell_has_keys(screen);
-            screen
-                .contains(if is_in_shell {
-                    phrases::SPACE_CONTINUES_IN_SHELL
-                } else {
-                    phrases::SPACE_CONTINUES
-                })
-                .then_some(())
+            let key_line = screen.trim_end().lines().last()?;
+            let offers_space = if shell_has_keys(screen) {
+                key_line.trim_start().starts_with("Space ")
+            } else {
+                screen.contains(phrases::SPACE_CONTINUES)
+            };
+            offers_space.then_some(())
         });
         self.terminal.keys(" ");
     }

@@ -5,6 +5,7 @@ use replab_model::lessons::script::{HighlightTarget, StepKind};
 use super::{LARGE, SMALL, leave};
 use crate::support::env::{Backend, TestEnv};
 use crate::support::phrases::{self, fill};
+use crate::support::screen::lesson_lines;
 use crate::support::terminal::{Terminal, number_after};
 
 /// What a lesson waits for.
@@ -31,9 +32,9 @@ fn stop(screen: &str) -> Option<Stop> {
     let summary = flatten(screen);
     let asked = summary
         .split_once(&format!("{} ", phrases::YOUR_TURN))
-        .and_then(|(_, text)| text.split_once(&format!(". {}", phrases::LAB_DOES_IT)));
+        .and_then(|(_, text)| text.split_once(phrases::LAB_DOES_IT));
     match asked {
-        Some((how, _)) => Some(Stop::YourTurn(how.to_owned())),
+        Some((how, _)) => Some(Stop::YourTurn(how.trim_end_matches(['.', ' ']).to_owned())),
         None if summary.contains(phrases::HINT_OFFER) || summary.contains(phrases::SOLUTION_OFFER) => {
             Some(Stop::Task(flatten(screen.split_once("─ text")?.1)))
         }
@@ -69,11 +70,16 @@ fn follow_instruction(terminal: &mut Terminal, how: &str) {
         (Some('$'), _) => terminal.keys(" "),
         (Some(key), None) => {
             terminal.keys(&key.to_string());
-            terminal.until_text(phrases::SQL_KEYS);
-            terminal.keys("\x1b[A");
-            terminal.keys("\r");
-            // The console makes way for the next text.
-            terminal.until_no(phrases::SQL_KEYS);
+            let typed = terminal.until("the statement, and psql's prompt", |screen| {
+                let text = flatten(&lesson_lines(screen).join(" "));
+                let (_, rest) = text.split_once("run this in psql on ")?.1.split_once(": ")?;
+                screen
+                    .contains("=# ")
+                    .then(|| rest[..=rest.rfind(';').unwrap_or_default()].to_owned())
+            });
+            terminal.keys(&format!("{typed}\r"));
+            terminal.keys("\x1b");
+            terminal.until_no(phrases::LEAVE_SHELL);
         }
         (Some(key), Some(_)) if !how.contains(phrases::CHOOSE_IN_WINDOW) => terminal.keys(&key.to_string()),
         (_, Some(command)) => terminal.command(command),

@@ -24,9 +24,9 @@ fn test_waits_for_its_key_whatever_the_prompt_looks_like() {
     terminal.keys("$");
     terminal.until_text(&format!("{}p ", phrases::FOCUSED_SHELL));
     terminal.keys("PS1='new> '; psql\r");
-    terminal.until_text("lab=#");
+    terminal.until_text("lab@p=#");
     terminal.keys("begin; create table public.incident ();\r");
-    terminal.until_text("lab=*#");
+    terminal.until_text("lab@p=*#");
     terminal.keys("DO $$ BEGIN ");
 
     assert!(on("x", "ALTER SUBSCRIPTION sub ENABLE"));

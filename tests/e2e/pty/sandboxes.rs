@@ -106,9 +106,10 @@ fn the_screen_stays_true_when_the_user_improvises() {
     terminal.until_text(":kill p");
     terminal.command("slow s1 s2 300ms");
     terminal.command("kill p");
-    terminal.until_text("O failover");
+    // Two blanks set the suggestion off from the main keys.
+    terminal.until_text("  O failover");
     terminal.keys("O");
-    terminal.until_no("O failover");
+    terminal.until_no("  O failover");
     terminal.keys("O");
     terminal.until_text("not now");
     terminal.until_text(":verify");

@@ -53,14 +53,14 @@ fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
     // The lab's keys, and Ctrl-C, go to the program.
     terminal.keys("echo reads$((1+1)); cat -v\r");
     terminal.until_text("reads2");
-    for keys in ["k", "q", "\x1b", "\x1b[A", "\x1b[200~pasted\x1b[201~", "\r"] {
+    for keys in ["k", "q", "\x1b[A", "\x1b[200~pasted\x1b[201~", "\r"] {
         terminal.keys(keys);
     }
 
-    terminal.until_text("kq^[^[[Apasted");
+    terminal.until_text("kq^[[Apasted");
     terminal.keys("\x03");
     terminal.until("the prompt after cat", |screen| {
-        let after = screen.split_once("kq^[^[[Apasted")?.1;
+        let after = screen.split_once("kq^[[Apasted")?.1;
         after.lines().any(|line| line.trim_end() == "p$").then_some(())
     });
     let small = size_in_pane(&mut terminal, "small");
@@ -81,12 +81,12 @@ fn shell_runs_beside_the_cluster_and_ends_with_the_lab() {
     terminal.keys("\x1b[B");
     enter(&mut terminal, "s1");
     terminal.keys("echo \"kept:$kept:\"; exit 7\r");
-    terminal.until_text("ended (exit status: 7)");
+    terminal.until_text("status: 7");
     terminal.until_text("kept::");
-    // The arrow keeps k and Enter from being read as one paste.
-    terminal.keys("k\x1b[D");
-    terminal.keys("\r");
-    terminal.until_no(phrases::SHELL_TITLE);
+    // It keeps the keys, so this kills nothing.
+    terminal.keys("k");
+    terminal.keys("\x1b");
+    terminal.until_no("Shell on s1");
     terminal.keys("\x1b[A");
     enter(&mut terminal, "p");
     terminal.keys("echo \"kept:$kept:\"; sleep 1000\r");
@@ -213,7 +213,7 @@ fn pane_says_why_the_shell_did_not_start() {
     assert!(sockets.unwrap().success());
     terminal.keys("$");
     terminal.until_text("no lab of yours is running");
-    terminal.until_text("Enter closes the pane");
+    terminal.until_text(phrases::START_AGAIN);
 }
 
 #[lab_test]
@@ -231,7 +231,7 @@ fn panic_of_the_emulator_ends_only_the_shell() {
     terminal.until_text(phrases::LIVE);
     terminal.keys("$");
     terminal.until_text("the terminal emulator failed");
-    terminal.keys("\r");
+    terminal.keys("\x1b");
     terminal.until_no(phrases::SHELL_TITLE);
     leave(&env, &mut terminal);
 }

@@ -161,7 +161,7 @@ fn a_lessons_own_experiment_undoes_its_fault_whatever_the_result() {
         }
         assert_eq!(lab.script().goal.test.failure.as_ref().map(|found| found.kind), failure);
         assert_eq!(points(&lab), u32::from(failure.is_none()));
-        assert_eq!(lab.model.first_group().writer.plan.level.word(), "remote_write");
+        assert_eq!(lab.model.first_group().writer.level().word(), "remote_write");
     }
 }
 

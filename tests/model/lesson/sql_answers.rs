@@ -111,7 +111,7 @@ fn sql_console_keeps_the_users_result_while_the_lesson_polls() {
     lab.key(Playback::Next);
     lab.answer(rows(&["the lesson's row"]));
     let mut view = view();
-    press(&mut view, &lab.model, Key::Char('i'));
+    view.shows_statements = true;
     let drawn = picture(&lab.model, &view, (80, 24));
     assert!(
         drawn.contains("\nmy own row") && !drawn.contains("\nthe lesson's row"),

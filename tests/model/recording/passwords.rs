@@ -5,7 +5,10 @@ use replab_model::OpId;
 use replab_model::cluster::command::action::Action;
 use replab_model::cluster::command::{Command, CommandOrigin};
 use replab_model::cluster::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput};
+use replab_model::cluster::nodes::psql::PsqlEvent;
 use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, Observation};
+use replab_model::cluster::nodes::sql_result::SqlResult;
+use replab_model::cluster::nodes::statements::Execution;
 use replab_model::vocabulary::passwords::without_passwords;
 use replab_recording::PasswordMask;
 
@@ -33,15 +36,29 @@ fn type_in(mask: &mut PasswordMask, text: &str) -> String {
     masked
 }
 
-/// What is left of a text as a program's output, and as a line of the log.
-fn echo(mask: &mut PasswordMask, text: &str) -> [bool; 2] {
-    let outcome = OpOutcome {
-        result: Ok(OpOutput::Printed(text.to_owned())),
-        steps: Vec::new(),
+/// Whether this text is changed as a row, as a program's output, as an error and as a line of the log.
+fn echo(mask: &mut PasswordMask, text: &str) -> [bool; 4] {
+    let done = |output| {
+        let outcome = OpOutcome {
+            result: Ok(output),
+            steps: Vec::new(),
+        };
+        Msg::Done(OpId(1), outcome)
+    };
+    let row = SqlResult {
+        columns: vec![text.to_owned()],
+        rows: vec![vec![Some(text.to_owned())]],
+        ..SqlResult::default()
+    };
+    let error = SqlResult {
+        error: Some(("42601".to_owned(), text.to_owned())),
+        ..SqlResult::default()
     };
     let log = NodeObservation::Log(vec![LogLine::new("LOG", text)]);
     [
-        Msg::Done(OpId(1), outcome),
+        done(OpOutput::Sql(row)),
+        done(OpOutput::Printed(text.to_owned())),
+        Msg::Psql(1, PsqlEvent::Ended(Ok(error), Execution::default())),
         Msg::Observed(Observation::Node(name("p"), log)),
     ]
     .map(|mut msg| mask.mask(&mut msg))
@@ -85,6 +102,23 @@ fn every_form_is_masked_and_keeps_its_syntax() {
         ("echo 'db:5432:my db:ada@example.com:", "abc", "'"),
         ("echo db:5432:db:ada:", "xyz", ">>file"),
         ("export PGPASSWORD=\"", "a b", "\"; psql"),
+        ("CREATE USER a IDENTIFIED BY '", "abc", "';"),
+        ("CREATE ROLE a LOGIN PASWORD '", "abc", "';"),
+        ("ALTER ROLE a PASSOWRD '", "abc", "';"),
+        ("SELECT 'server=a;pwd=", "abc", "'"),
+        (r#"SELECT '{"user": "a", "password": ""#, "a b", r#""}'::json"#),
+        (
+            "EXECUTE format('ALTER ROLE %I PASSWORD %L', lower('a,b'), '",
+            "abc",
+            "')",
+        ),
+        ("EXECUTE format('ALTER ROLE a PASSWORD ''%s''', '", "abc", "')"),
+        ("CONNECTION 'host=a scram_client_key=", "q83v+/8=", " port=1'"),
+        ("OPTIONS (scram_server_key '", "q83v+/8=", "')"),
+        ("SELECT '", "SCRAM-SHA-256$4096:c2FsdA==$a2V5:b3RoZXI=", "'"),
+        ("psql 'host = a password = ", "abc", " port = 1'"),
+        ("cat >> ~/.pgpass <<END\n*:*:*:a:", "two words", "\nEND"),
+        ("echo db:6543:db:a:", "xyz", " >> ~/.pgpass"),
         ("echo '*:*:*:a:", "a b:c", "' >> ~/.pgpass"),
         ("echo localhost:5432:db:a:", "abc", " >> ~/.pgpass"),
     ] {
@@ -110,6 +144,12 @@ fn texts_without_a_password_stay_as_they_are() {
         "User \"a\" has no password assigned.",
         "psql postgresql://a@host:5432/db",
         "psql host=2001:4860:abcd:ef:1 at 12:30:45",
+        "SELECT 'user:42:cart:items:count'",
+        "SELECT 'user:*:cart:items:count'",
+        "INSERT INTO help VALUES ('Forgot password = click here'), ('Your password=your problem')",
+        "PWD=/home/ada; cd $(pwd)",
+        "CREATE ROLE a VALID UNTIL '2030-01-01'",
+        "SELECT left(rolpassword, 14) = 'SCRAM-SHA-256$'",
         "SELECT '1'::text::int::text::int",
     ] {
         assert_eq!(without_passwords(text), text);
@@ -117,36 +157,49 @@ fn texts_without_a_password_stay_as_they_are() {
 }
 
 #[test]
-fn an_echo_is_masked_unless_the_lab_needs_the_word() {
-    for (password, text, in_output_and_log) in [
-        ("hunter2", "near hunter2, I think", [true, true]),
-        ("hunter2", "hunter22", [false, false]),
-        ("it''s-mine", "it's-mine!", [true, true]),
-        ("p%40ssword", "p@ssword is wrong", [true, true]),
-        ("recovery", "near \"'recovery'\"", [true, true]),
-        ("recovery", "consistent recovery state", [true, false]),
-        ("postgres", "role \"postgres\"", [false, false]),
-        ("shop", "role \"shop\"", [false, false]),
-        ("on", "'on'", [false, false]),
-        ("replab", "replab.items", [false, false]),
-        ("orders", "orders", [false, false]),
-        ("hunter2", r"one\nhunter2", [true, true]),
+fn an_echo_is_masked_but_a_value_that_equals_a_password_is_not() {
+    const NOWHERE: [bool; 4] = [false; 4];
+    const IN_MESSAGES: [bool; 4] = [false, false, true, true];
+    const EVERYWHERE: [bool; 4] = [true; 4];
+    for (password, text, changes) in [
+        ("hunter2", "hunter2 is wrong", IN_MESSAGES),
+        ("hunter2", "hunter22", NOWHERE),
+        ("it''s-mine", "it's-mine!", IN_MESSAGES),
+        ("p%40ssword", "p@ssword is wrong", IN_MESSAGES),
+        ("1234", "1234.50", NOWHERE),
+        ("123456", "Key (id)=(123456) already exists at 12:00:00.123456", NOWHERE),
+        ("1234", "syntax error at or near \"'1234'\"", EVERYWHERE),
+        ("1234", "ERROR: no\nLINE 1: ...ORD '1234' LOGN", EVERYWHERE),
+        ("admin", "role \"admin\" does not exist", NOWHERE),
+        ("recovery", "consistent recovery state", NOWHERE),
+        ("shop_1", "role \"shop_1\"", NOWHERE),
+        ("orders2", "relation \"orders2\" exists", NOWHERE),
+        ("1234", "host=p password=other", EVERYWHERE),
+        ("1234", "user:42:cart:items:count", NOWHERE),
     ] {
         let mut mask = PasswordMask::default();
-        type_in(&mut mask, "CREATE TABLE orders ()");
-        type_in(&mut mask, &format!("CREATE ROLE shop PASSWORD '{password}'"));
-        assert_eq!(echo(&mut mask, text), in_output_and_log, "{password} in {text}");
+        type_in(&mut mask, "CREATE TABLE orders2 ()");
+        type_in(&mut mask, &format!("CREATE ROLE shop_1 PASSWORD '{password}'"));
+        assert_eq!(echo(&mut mask, text), changes, "{password} in {text}");
     }
 }
 
 #[test]
-fn a_known_passphrase_is_masked_whole_where_it_has_no_quotes() {
-    let mut mask = PasswordMask::default();
-    type_in(&mut mask, "OPTIONS (password 'correct horse')");
-    assert_eq!(
-        type_in(&mut mask, "echo password=correct horse"),
-        "echo password=hidden_password_1"
-    );
+fn later_sql_keeps_what_happens_to_equal_a_password() {
+    for password in ["1234", "admin", "test_2027"] {
+        let mut mask = PasswordMask::default();
+        let sent = |text: String| Msg::Psql(1, PsqlEvent::Sent(text));
+        assert!(mask.mask(&mut sent(format!("ALTER ROLE a PASSWORD '{password}'"))));
+        assert!(!mask.mask(&mut sent(format!("SELECT {password}, '{password}'"))));
+        assert_eq!(echo(&mut mask, &format!("at or near \"{password}\"")), [false; 4]);
+    }
+}
+
+#[test]
+fn the_labs_own_passwords_are_masked_wherever_they_are() {
+    let mut mask = PasswordMask::with_lab_passwords(vec!["9f3a77c1e0".to_owned()]);
+    assert_eq!(echo(&mut mask, "9f3a77c1e0"), [true; 4]);
+    assert_eq!(type_in(&mut mask, "echo 9f3a77c1e0"), "echo hidden_password_1");
 }
 
 #[test]

@@ -5,13 +5,15 @@ use replab_model::cluster::work::ledger::{Ack, IdRange};
 use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
 
 use super::primary;
+use replab_model::vocabulary::terms::CommitLevel;
+
 use crate::support::simulated::{Lab, name};
 
 /// Writes acked under a rule are guaranteed only between two samples that found it in force.
 #[test]
 fn guarantee_needs_the_rule_before_and_after() {
     let rule = "FIRST 1 (s1)";
-    let run = |change_between: bool| {
+    let run = |change_between: bool, level: CommitLevel| {
         let mut lab = Lab::with(None);
         lab.command("sync first 1 (s1)");
         lab.done(1, Ok(OpOutput::Rule { names: rule.into() }));
@@ -22,12 +24,16 @@ fn guarantee_needs_the_rule_before_and_after() {
             last: 10,
         };
         lab.msg(Msg::Tried(vec![range]));
+        lab.msg(Msg::CommitLevel(level));
         lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
         let after = if change_between { "" } else { rule };
         lab.observe("p", primary(after, &[("s1", "sync", 100), ("s2", "async", 100)], 0));
         replab_model::cluster::work::ledger::count(&lab.model.first_group().ledger.guaranteed)
     };
-    assert_eq!((run(false), run(true)), (10, 0));
+    assert_eq!(run(false, CommitLevel::On), 10);
+    assert_eq!(run(true, CommitLevel::On), 0);
+    // The samples say `on`, but the commits themselves have reported another level.
+    assert_eq!(run(false, CommitLevel::Local), 0);
 }
 
 #[test]

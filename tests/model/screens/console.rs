@@ -1,213 +1,287 @@
-//! The SQL console below the picture, and who has the keys.
+//! psql below the picture: its room, its title, who has the keys, and the transcript of its statements.
 
 use insta::assert_snapshot;
 use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::messages::{Milestone, Msg, OpOutcome, OpOutput};
-use replab_model::cluster::nodes::sample::{NodeState, WaitingCommit};
-use replab_model::cluster::nodes::sql_result::{SessionState, SqlResult};
-use replab_model::cluster::nodes::statements::{CONSOLE_APPLICATION, Execution};
-use replab_model::{ExactStep, OpId};
+use replab_model::cluster::messages::{Msg, OpOutput};
+use replab_model::cluster::nodes::psql::{PsqlConnection, PsqlEvent};
+use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation, WaitingCommit};
+use replab_model::cluster::nodes::session_waits::BlockedSession;
+use replab_model::cluster::nodes::sql_result::SqlResult;
+use replab_model::cluster::nodes::statements::Execution;
 use replab_ui::input::keys::{Intent, Key};
-use replab_ui::view::View;
+use replab_ui::panels::terminal::{Program, RunState};
+use replab_ui::view::{Medium, View};
 
-use super::{flatten, picture, press, view};
+use super::{picture, press, view};
+use crate::support::screen::print_in_terminal;
 use crate::support::simulated::{Lab, name, primary_with_rule, standby, waiting};
 
 const SMALL: (u16, u16) = (80, 24);
 
-/// A lab whose screen gets keys, and that runs the commands which they give.
+const TASK: &str = "[[step]]\ngoal = 'state(s1) = down'\nhint = ['k']\ntask = '''\n# Find the cause\n\n\
+    Every order of the shop is hanging, although the primary is up and answers queries. Find out what the commits are \
+    waiting for, and repair it without losing an order or weakening the guarantee for the customers.'''\n\
+    [[step]]\nsolution = 1\ndo = 'kill s1'\n[[step]]\nsay = 'Well done'\n[[step]]\nsay = 'Next'";
+
+/// A lab of three servers whose screen gets keys, and that runs the commands which they give.
 struct User {
     lab: Lab,
     view: View,
 }
 
 impl User {
-    fn of(lesson: Option<&str>) -> Self {
+    fn of(lesson: Option<&str>, size: (u16, u16)) -> Self {
         let lesson = lesson.map(|steps| format!("title = 'T'\nsummary = 'S'\n{steps}"));
-        let mut lab = Lab::opened(1, lesson.as_deref(), 0);
+        let mut lab = Lab::opened(2, lesson.as_deref(), 0);
         if let Some(script) = &mut lab.model.shared.script {
             script.interactive = true;
         }
         lab.finish_startup();
         lab.observe("p", primary_with_rule("s1"));
         lab.observe("s1", standby(100));
+        lab.observe("s2", standby(100));
         lab.wait_ms(0);
         Self {
             lab,
-            view: View { size: SMALL, ..view() },
+            view: View { size, ..view() },
         }
     }
 
-    /// Returns the commands that the keys have given. `\n` is Enter, and `\x1b` is Esc.
-    fn types(&mut self, text: &str) -> Vec<String> {
-        let mut commands = Vec::new();
-        for character in text.chars() {
-            self.view.sync_with_lesson(&self.lab.model);
-            let key = match character {
-                '\n' => Key::Enter,
-                '\x1b' => Key::Esc,
-                other => Key::Char(other),
-            };
-            match press(&mut self.view, &self.lab.model, key).pop() {
-                Some(Intent::Command(command)) => {
-                    commands.push(command.to_string());
-                    self.lab.msg(Msg::Command(command, CommandOrigin::User));
-                }
-                Some(Intent::Play(key)) => _ = self.lab.msg(Msg::Play(key)),
-                _ => {}
-            }
-        }
-        commands
-    }
-
-    fn last_op(&self) -> OpId {
-        OpId(self.lab.model.shared.next_op - 1)
-    }
-
-    fn answer(&mut self, result: SqlResult, duration_us: u64) {
-        let execution = Execution {
-            duration_us,
-            xids: Vec::new(),
+    /// Returns the command that the key has given.
+    fn press(&mut self, key: Key) -> Option<String> {
+        self.view.sync_with_lesson(&self.lab.model);
+        let Intent::Command(command) = press(&mut self.view, &self.lab.model, key).pop()? else {
+            return None;
         };
-        self.lab
-            .msg(Msg::Reached(self.last_op(), Milestone::Executed(execution)));
-        self.lab.complete_last(OpOutput::Sql(result));
+        self.lab.msg(Msg::Command(command.clone(), CommandOrigin::User));
+        Some(command.to_string())
     }
 
-    /// The last command ends, after sending this statement to p.
-    fn finish_with_statement(&mut self, text: &str) {
-        let step = ExactStep::Sql {
+    /// Opens a psql on p with this key. Its backend has this process id, which is also the number of its connection.
+    fn open_psql(&mut self, key: Key, pid: i32, database: &str) {
+        self.press(key);
+        let connection = PsqlConnection {
             node: name("p"),
-            text: text.to_owned(),
+            database: database.to_owned(),
+            pid,
         };
-        let outcome = OpOutcome {
-            result: Ok(OpOutput::Plain),
-            steps: vec![step],
-        };
-        self.lab.msg(Msg::Done(self.last_op(), outcome));
+        self.lab.msg(Msg::Psql(pid as u64, PsqlEvent::Connected(connection)));
+        let prompt = format!("\x1b]replab-backend;p;{pid}\x07{database}@p=# ");
+        print_in_terminal(&mut self.view, &self.lab.model, &prompt);
     }
 
-    fn block(&mut self, statement: &str) {
+    fn send(&mut self, pid: i32, text: &str) {
+        print_in_terminal(&mut self.view, &self.lab.model, &format!("{text}\r\n"));
+        self.lab.msg(Msg::Psql(pid as u64, PsqlEvent::Sent(text.to_owned())));
+    }
+
+    fn answer(&mut self, pid: i32, value: &str) {
+        let result = SqlResult {
+            columns: vec!["balance".to_owned()],
+            rows: vec![vec![Some(value.to_owned())]],
+            tag: "SELECT 1".to_owned(),
+            ..SqlResult::default()
+        };
+        let ended = PsqlEvent::Ended(Ok(result), Execution::default());
+        self.lab.msg(Msg::Psql(pid as u64, ended));
+    }
+
+    /// The first psql's commit waits for s1, and the second psql waits for its lock.
+    fn block_two_sessions(&mut self) {
+        self.open_psql(Key::Char('i'), 71, "lab");
+        self.send(71, "INSERT INTO seats VALUES (1);");
+        self.open_psql(Key::F6, 72, "lab");
+        self.send(72, "INSERT INTO seats SELECT 1;");
+
         let mut sample = primary_with_rule("s1");
         sample.waiting = vec![WaitingCommit {
-            application: CONSOLE_APPLICATION.to_owned(),
-            query: statement.to_owned(),
+            pid: 71,
+            application: "psql".to_owned(),
             ..waiting(1, 1_500)
         }];
         self.lab.wait_ms(1_500);
         self.lab.observe("p", sample);
+        let blocked = NodeObservation::Blocked(vec![BlockedSession { pid: 72, blocker: 71 }]);
+        self.lab.msg(Msg::Observed(Observation::Node(name("p"), blocked)));
     }
 
     fn screen(&mut self) -> String {
         self.view.sync_with_lesson(&self.lab.model);
-        picture(&self.lab.model, &self.view, SMALL)
-    }
-}
-
-fn one_value(value: &str) -> SqlResult {
-    SqlResult {
-        columns: vec!["balance".to_owned()],
-        rows: vec![vec![Some(value.to_owned())]],
-        tag: "SELECT 1".to_owned(),
-        ..SqlResult::default()
+        picture(&self.lab.model, &self.view, self.view.size)
     }
 }
 
 #[test]
-fn it_keeps_statements_results_durations_and_what_keys_have_sent() {
-    let mut user = User::of(None);
-    assert_eq!(user.types("iTABLE mine\n"), ["sql p TABLE mine"]);
-    user.answer(one_value("100"), 1_200);
-
-    // After Esc, the console stays, and the lab has the keys.
-    assert_eq!(user.types("\x1b:sync any 1 (s1)\n"), ["sync any 1 (s1)"]);
-    user.finish_with_statement("ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (s1)'");
-    user.types("iDELETE FROM mine\n");
-    user.block("DELETE FROM mine");
-    assert_snapshot!(user.screen());
+fn two_terminals_say_what_their_sessions_are_waiting_for() {
+    for (label, lesson) in [("sandbox", None), ("task", Some(TASK))] {
+        for (columns, rows) in [SMALL, (120, 30), (71, 37)] {
+            let mut user = User::of(lesson, (columns, rows));
+            user.block_two_sessions();
+            let screen = user.screen();
+            let (first, second) = screen.split_once("▸psql on p").unwrap();
+            let title_of_first = first.rsplit_once("psql on p").unwrap().1.lines().next().unwrap();
+            let title_of_second = second.lines().next().unwrap();
+            assert!(
+                title_of_first.contains("waiting for") && !title_of_first.contains("lock"),
+                "{screen}"
+            );
+            assert!(
+                title_of_second.contains("lock") && !title_of_second.contains("commit"),
+                "{screen}"
+            );
+            assert_snapshot!(format!("two_in_{label}_{columns}x{rows}"), screen);
+        }
+    }
 }
 
 #[test]
-fn a_transaction_stays_in_one_session() {
-    let mut user = User::of(None);
-    let in_transaction = SqlResult {
-        session_state: SessionState::InTransaction,
-        ..SqlResult::default()
-    };
-    assert_eq!(user.types("ibegin;\n"), ["sql p:console_p begin;"]);
-    user.answer(in_transaction, 100);
-    assert!(user.screen().contains("p=*#"), "{}", user.screen());
-    assert_eq!(user.types("commit\n"), ["sql p:console_p commit"]);
-
-    // A query goes around a blocked commit. A BEGIN can't, or its statements would each commit at once.
-    user.block("commit");
-    assert_eq!(user.types("TABLE mine\n"), ["sql p TABLE mine"]);
-    assert_eq!(user.types("begin\n"), [""; 0]);
+fn a_terminal_gets_the_rows_that_the_servers_and_the_text_leave() {
+    for lesson in [None, Some(TASK)] {
+        for (size, least) in [(SMALL, 10), ((100, 30), 15)] {
+            for key in ['i', '$'] {
+                let mut user = User::of(lesson, size);
+                user.press(Key::Char(key));
+                let screen = user.screen();
+                let [(_, (_, rows))] = user.view.terminal_sizes(&user.lab.model)[..] else {
+                    panic!("{screen}")
+                };
+                assert!(rows >= least, "{rows} rows:\n{screen}");
+                assert!(screen.contains(" s2 "), "{screen}");
+                assert!(lesson.is_none() || screen.contains("customers."), "{screen}");
+            }
+        }
+    }
 }
 
 #[test]
-fn the_watch_key_offers_the_last_query() {
-    let mut user = User::of(None);
-    user.types("iSELECT balance FROM mine;\n");
-    user.answer(one_value("100"), 100);
-    let commands = user.types("\x1bD\n");
-    assert_eq!(commands, ["watch SELECT balance FROM mine"]);
+fn a_key_shows_the_statements_of_a_dba_until_the_user_types_again() {
+    let mut user = User::of(None, SMALL);
+    user.open_psql(Key::Char('i'), 71, "lab");
+    user.view.leave_terminal();
+    user.screen();
+    user.lab.msg(Msg::Command(
+        "sync any 1 (s1, s2)".parse().unwrap(),
+        CommandOrigin::User,
+    ));
+    let screen = user.screen();
+    assert!(
+        screen.contains("= 'ANY 1 (s1, s2)';") && screen.contains("pg_reload_conf();"),
+        "{screen}"
+    );
+
+    user.view.terminals.record_input();
+    assert!(!user.screen().contains("ALTER SYSTEM"));
 }
 
 #[test]
-fn space_only_continues_while_the_screen_says_so() {
-    let texts = "[[step]]\nsay = 'One'\n[[step]]\nsay = 'Two'\n[[step]]\nsay = 'Three'";
-    for (keys, continues) in [
-        ("", true),
-        ("i", true),
-        ("iSEL", false),
-        ("iSEL\x1b", true),
-        (":", false),
+fn the_watch_key_offers_the_last_query_with_its_database() {
+    for (database, command) in [
+        ("lab", "watch SELECT balance FROM mine"),
+        ("shop", "watch dbname=shop SELECT balance FROM mine"),
     ] {
-        let mut user = User::of(Some(texts));
-        user.types(keys);
-        let screen = flatten(&user.screen());
-        assert_eq!(screen.contains("Space continues"), continues, "{keys:?}: {screen}");
-        user.types(" ");
-        assert_eq!(user.screen().contains("Two"), continues, "{keys:?}");
+        let mut user = User::of(None, SMALL);
+        user.open_psql(Key::Char('i'), 71, database);
+        user.send(71, "SELECT balance -- in euros\nFROM mine;");
+        user.answer(71, "100");
+        user.view.leave_terminal();
+        user.press(Key::Char('D'));
+        assert_eq!(user.press(Key::Enter).as_deref(), Some(command));
     }
 }
 
 #[test]
-fn the_text_after_a_task_can_be_read_and_continued() {
-    let steps = "[[step]]\ntask = 'Ask p.'\ngoal = 'state(s1) = down'\nhint = ['k']\n\
-                 [[step]]\nsolution = 1\ndo = 'kill s1'\n[[step]]\nsay = 'Well done'\n[[step]]\nsay = 'Next'";
-    let mut user = User::of(Some(steps));
-    user.types("i");
-    assert!(user.screen().contains("SQL on p"));
+fn psql_keeps_its_place_and_the_keys_when_a_task_succeeds() {
+    let mut user = User::of(Some(TASK), SMALL);
+    user.open_psql(Key::Char('i'), 71, "lab");
     user.lab.command_ok("kill s1");
     user.lab.state("s1", NodeState::Exited(None));
     user.lab.settle();
     let screen = user.screen();
-    assert!(screen.contains("Well done"), "{screen}");
-    user.types(" ");
-    assert!(user.screen().contains("Next"), "{}", user.screen());
+    assert!(screen.contains("Well done") && screen.contains("lab@p=#"), "{screen}");
+    assert!(user.view.focused_program(Program::Psql).is_some());
 }
 
 #[test]
-fn it_shows_nothing_of_what_has_set_up_a_task() {
-    let steps = "[[step]]\ndo = 'sql p DROP TABLE secret'\n[[step]]\ndo = 'sync any 1 (secret)'\n\
-                 [[step]]\ntask = 'Find it.'\ngoal = 'state(s1) = down'\nhint = ['k']\n\
-                 [[step]]\nsolution = 1\ndo = 'kill s1'";
-    let mut user = User::of(Some(steps));
-    user.answer(SqlResult::default(), 100);
-    user.finish_with_statement("ALTER SYSTEM SET secret");
+fn psql_is_asked_to_reconnect_only_when_its_connection_has_ended() {
+    let mut user = User::of(None, SMALL);
+    user.open_psql(Key::Char('i'), 71, "lab");
+    for (event, state) in [
+        (None, RunState::Running),
+        (Some(PsqlEvent::Closed), RunState::Requested),
+    ] {
+        user.screen();
+        if let Some(event) = event {
+            user.lab.msg(Msg::Psql(71, event));
+        }
+        user.view.leave_terminal();
+        user.press(Key::Char('i'));
+        assert_eq!(user.view.terminals.all[0].state, state);
+    }
+}
+
+#[test]
+fn a_viewer_gets_the_statements_but_nothing_that_has_set_up_a_task() {
+    let steps = format!("[[step]]\ndo = 'sql p DROP TABLE secret'\n{TASK}");
+    let mut user = User::of(Some(&steps), SMALL);
+    user.lab.complete_last(OpOutput::Sql(SqlResult::default()));
     user.lab.observe("p", primary_with_rule("s1"));
     user.lab.settle();
     assert_eq!(user.lab.model.shared.statements.len(), 1);
 
-    user.types("iTABLE mine\n");
-    user.answer(one_value("100"), 100);
-    let screen = user.screen();
-    let (_, console) = screen.split_once("SQL on p").unwrap();
+    user.open_psql(Key::Char('i'), 71, "shop");
+    user.send(71, "TABLE mine;");
+    user.answer(71, "100");
+    let mut viewer = view();
+    viewer.medium = Medium::Page;
+    viewer.copy_focus_from(&user.view);
+    viewer.sync_with_lesson(&user.lab.model);
+    let screen = picture(&user.lab.model, &viewer, SMALL);
     assert!(
-        screen.contains("Find it.") && console.contains("TABLE mine"),
+        screen.contains("shop@p=# TABLE mine;") && screen.contains("100"),
         "{screen}"
     );
-    assert!(!console.contains("secret"), "{screen}");
+    assert!(!screen.contains("secret"), "{screen}");
+}
+
+#[test]
+fn an_export_has_the_transcript_while_psql_is_in_use() {
+    for medium in [Medium::Animation, Medium::Page, Medium::Slide] {
+        let mut user = User::of(Some(TASK), SMALL);
+        user.open_psql(Key::Char('i'), 71, "shop");
+        user.send(71, "TABLE mine;");
+        user.answer(71, "4711");
+        assert!(!user.screen().contains("4711"), "only psql itself shows the result");
+
+        user.view = View {
+            medium,
+            size: SMALL,
+            ..view()
+        };
+        for (ms, is_shown) in [(1_000, true), (60_000, false)] {
+            user.lab.wait_ms(ms);
+            let screen = user.screen();
+            assert_eq!(screen.contains("shop@p=# TABLE mine;"), is_shown, "{screen}");
+        }
+    }
+}
+
+#[test]
+fn a_statement_completes_a_turn_and_another_one_is_a_detour() {
+    let steps = "[[step]]\nsay = 'One'\n[[step]]\ndo = 'sql p DELETE FROM mine'\nyou = true\n[[step]]\nsay = 'Two'";
+    let mut user = User::of(Some(steps), SMALL);
+    user.lab.settle();
+    user.open_psql(Key::Char('i'), 71, "lab");
+    for (typed, detours) in [("delete\n  from mine;", 0), ("DROP TABLE mine;", 1)] {
+        user.send(71, typed);
+        let result = SqlResult {
+            tag: "DELETE 1".to_owned(),
+            ..SqlResult::default()
+        };
+        user.lab
+            .msg(Msg::Psql(71, PsqlEvent::Ended(Ok(result), Execution::default())));
+        user.lab.observe("p", primary_with_rule("s1"));
+        user.lab.settle();
+        let script = user.lab.model.shared.script.as_ref().unwrap();
+        assert_eq!((script.detour.len(), script.at), (detours, 2), "{typed}");
+    }
 }

@@ -6,13 +6,14 @@ use replab_model::lessons::script::{Step, StepProgress};
 use replab_scenario::course::BUILT_IN;
 use replab_ui::input::keys::{Intent, Key, QuitMode};
 use replab_ui::next_lesson::NextLesson;
-use replab_ui::panels::shell::ShellScreen;
+use replab_ui::panels::terminal::Program;
 use replab_ui::saved_progress::SavedProgress;
 use replab_ui::view::View;
 use replab_ui::windows::confirm::{ConfirmWindow, Confirmation};
 
 use super::{flatten, picture, press, view};
 use crate::support::models::{self, name};
+use crate::support::screen::enter_terminal;
 use crate::support::screen::reads;
 
 const SMALL: (u16, u16) = (80, 24);
@@ -161,23 +162,27 @@ fn the_key_line_has_the_keys_of_the_step() {
 }
 
 #[test]
-fn a_shell_that_has_given_way_for_a_labs_key_does_not_take_the_keys_back() {
+fn a_lesson_never_takes_the_keys_from_a_shell() {
     let mut view = View { size: SMALL, ..view() };
-    view.shell.screens.push(ShellScreen::new(name("s1")));
-    view.enter_shell(name("s1"));
-    view.sync_with_lesson(&at_turn("03", "from standbys"));
-    view.sync_with_lesson(&at_step("03", |step| step.kind_name() == "task"));
-    assert!(view.focused_shell().is_none());
+    let turn = at_turn("03", "from standbys");
+    enter_terminal(&mut view, &turn, Program::Shell, &name("s1"), "s1$ ");
+    for lab in [turn, at_step("03", |step| step.kind_name() == "task")] {
+        view.sync_with_lesson(&lab);
+        assert!(view.focused_program(Program::Shell).is_some());
+    }
 }
 
 #[test]
 fn an_idle_shell_gives_way_to_what_the_text_points_at() {
     let mut view = View { size: SMALL, ..view() };
-    let mut shell = ShellScreen::new(name("s1"));
-    shell.process_output(b"s1$ ");
-    view.shell.screens.push(shell);
-    view.enter_shell(name("s1"));
-    view.leave_console();
+    enter_terminal(
+        &mut view,
+        &at_step("02", Step::is_text),
+        Program::Shell,
+        &name("s1"),
+        "s1$ ",
+    );
+    view.leave_terminal();
 
     let pointing = picture(
         &at_step("06", |step| {
@@ -188,7 +193,7 @@ fn an_idle_shell_gives_way_to_what_the_text_points_at() {
     );
 
     assert!(
-        pointing.contains("look here") && !pointing.contains("Shell on"),
+        pointing.contains("look here") && !pointing.contains("lines more"),
         "{pointing}"
     );
     let other = picture(&at_step("02", Step::is_text), &view, SMALL);
@@ -196,13 +201,13 @@ fn an_idle_shell_gives_way_to_what_the_text_points_at() {
 }
 
 #[test]
-fn the_sql_console_leaves_the_statement_visible() {
+fn psql_leaves_the_statement_visible() {
     let lab = at_turn("01", "SELECT words");
     let mut view = View { size: SMALL, ..view() };
     press(&mut view, &lab, Key::Char('i'));
     let drawn = picture(&lab, &view, SMALL);
     assert!(
-        view.has_sql_keys() && flatten(&drawn).contains("SELECT words FROM greeting"),
+        view.focused_program(Program::Psql).is_some() && flatten(&drawn).contains("SELECT words FROM greeting"),
         "{drawn}"
     );
 }
@@ -217,18 +222,15 @@ fn a_turn_for_the_shell_says_how_to_leave_psql() {
     let wrapped_line = format!("lab=# echo {}", "x".repeat(80));
     for (output, is_in_psql) in [
         ("p$ ", false),
-        ("lab=# ", true),
+        ("lab@p=# ", true),
         ("lab=*> ", true),
         ("lab=# echo 'host' >> file\r\nlab-# ", true),
         (wrapped_line.as_str(), true),
         ("lab=# exit\r\np$ ", false),
         ("p$ echo '\r\n> ", false),
     ] {
-        let mut shell = ShellScreen::new(name("p"));
-        shell.process_output(output.as_bytes());
-        let mut view = view();
-        view.shell.screens.push(shell);
-        view.enter_shell(name("p"));
+        let mut view = View { size: SMALL, ..view() };
+        enter_terminal(&mut view, &lab, Program::Shell, &name("p"), output);
 
         let drawn = picture(&lab, &view, SMALL);
         assert_eq!(drawn.contains(r"\q"), is_in_psql, "{drawn}");

@@ -18,8 +18,15 @@ use crate::support::simulated;
 
 const SIZES: [(u16, u16); 2] = [(80, 24), (160, 45)];
 
-fn key_line(lab: &Lab, view: &View, size: (u16, u16)) -> String {
-    picture(lab, view, size).lines().last().unwrap().to_owned()
+/// The main keys of the key line, and its suggestions.
+fn key_line(lab: &Lab, view: &View, size: (u16, u16)) -> (String, String) {
+    let screen = picture(lab, view, size);
+    let (main_keys, suggestions) = screen.lines().last().unwrap().split_once("q quit").unwrap();
+    (main_keys.to_owned(), suggestions.trim().to_owned())
+}
+
+fn suggestions(lab: &Lab, view: &View, size: (u16, u16)) -> String {
+    key_line(lab, view, size).1
 }
 
 fn assert_shows(lab: &Lab, view: &View, parts: &[&str]) {
@@ -76,29 +83,29 @@ fn orphaned() -> Lab {
 }
 
 #[test]
-fn key_line_starts_with_the_next_step_and_its_key_does_it() {
+fn key_line_ends_with_the_next_step_and_its_key_does_it() {
     let cases = vec![
+        (models::loaded(), ["z lag s1"; 2], "z", "replay pause s1"),
         (
-            models::loaded(),
-            " ↑↓ node  s sync  1 write  k kill  z lag s1 ",
+            models::busy(),
+            ["B heal all", "B heal all  z resume s2"],
             "z",
-            "replay pause s1",
+            "replay resume s2",
         ),
-        (models::busy(), " B heal all  z resume s2 ", "z", "replay resume s2"),
-        (models::killed(), " O failover ", "O", "failover"),
-        (orphaned(), " F repoint s2 ", "F\n", "follow s2 s1"),
+        (models::killed(), ["O failover"; 2], "O", "failover"),
+        (orphaned(), ["F repoint s2"; 2], "F\n", "follow s2 s1"),
         (
             models::promoted(),
-            " j rejoin p, losing writes  Y how to save them ",
+            ["Y rows at risk", "j rejoin p, losing writes"],
             "jy",
             "rejoin p",
         ),
     ];
 
-    for (lab, start, keys, expected) in cases {
-        for size in SIZES {
-            let line = key_line(&lab, &view(), size);
-            assert!(line.starts_with(start) && line.ends_with(": command  q quit"), "{line}");
+    for (lab, starts, keys, expected) in cases {
+        for (size, start) in SIZES.into_iter().zip(starts) {
+            let line = suggestions(&lab, &view(), size);
+            assert!(line.starts_with(start), "{line}");
         }
         let mut view = view();
         assert_eq!(commands(&lab, &mut view, typed(keys)), [expected]);
@@ -109,38 +116,50 @@ fn key_line_starts_with_the_next_step_and_its_key_does_it() {
 }
 
 #[test]
-fn key_line_has_the_main_actions_and_no_refused_key() {
-    for (lab, offered, not_offered) in [
-        (models::loaded(), "s1k", "Y"),
-        (models::frozen(), "s1kY", ""),
-        (models::killed(), "Y", "k"),
-    ] {
-        for size in [(80, 24), (120, 35), (150, 42)] {
-            let line = key_line(&lab, &view(), size);
-            let is_offered = |key: char| line.split("  ").any(|hint| hint.trim().starts_with(&format!("{key} ")));
-            assert!(offered.chars().all(is_offered), "{line}");
-            assert!(!not_offered.chars().any(is_offered), "{line}");
+fn the_main_keys_stay_in_their_places() {
+    for size in [(80, 24), (97, 31), (120, 30), (160, 45)] {
+        let (usual, _) = key_line(&models::loaded(), &view(), size);
+        let keys: Vec<&str> = usual.split_whitespace().collect();
+        assert!(
+            ["S", "1", "i", "k", "f", "x", "O"].iter().all(|key| keys.contains(key)),
+            "{usual}"
+        );
+
+        for lab in [
+            models::frozen,
+            models::killed,
+            models::promoted,
+            models::split_brain,
+            orphaned,
+        ] {
+            assert_eq!(key_line(&lab(), &selecting("s1"), size).0, usual);
         }
     }
 }
 
 #[test]
+fn the_cut_key_cuts_a_primary_off() {
+    assert_eq!(command(&models::loaded(), "p", 'x').as_deref(), Some("cut p | s1 s2"));
+}
+
+#[test]
 fn a_key_that_works_on_the_selected_node_stays_with_it() {
-    let line = |lab: &Lab, node| key_line(lab, &selecting(node), (80, 24));
-    assert!(line(&orphaned(), "s3").starts_with(" ↑↓ select s2 to repoint "));
+    let line = |lab: &Lab, node| suggestions(lab, &selecting(node), (100, 24));
+    assert!(line(&orphaned(), "s3").starts_with("↑↓ select s2 to repoint"));
     assert_eq!(
         commands(&orphaned(), &mut selecting("s3"), typed("F\n")),
         ["follow s3 s1"]
     );
-    assert!(!key_line(&orphaned(), &selecting("s2"), (160, 45)).contains("promote"));
+    assert!(!suggestions(&orphaned(), &selecting("s2"), (160, 45)).contains("promote"));
     assert!(line(&models::loaded(), "s2").contains("z lag s2"));
-    assert!(line(&models::split_brain(), "s1").starts_with(" ↑↓ select p to kill "));
-    assert!(line(&models::waiting_election(), "p").starts_with(" ↑↓ select s2 to start "));
-    let blocked = key_line(&models::frozen(), &selecting("p"), (120, 35));
-    assert!(
-        blocked.contains("c cancel") && blocked.contains("B heal all") && !blocked.contains("lag"),
-        "{blocked}"
+    assert!(line(&models::split_brain(), "s1").starts_with("↑↓ select p to kill"));
+    assert!(line(&models::waiting_election(), "p").starts_with("↑↓ select s2 to start"));
+    assert_eq!(
+        suggestions(&models::frozen(), &selecting("p"), (80, 24)),
+        "↑↓ s1, f thaw"
     );
+    let blocked = suggestions(&models::frozen(), &selecting("p"), (160, 45));
+    assert!(blocked.contains("c cancel") && !blocked.contains("lag"), "{blocked}");
     assert!(command(&models::killed(), "p", 'p').unwrap().contains("O fails over"));
 }
 
@@ -152,8 +171,8 @@ fn a_standby_past_the_fork_is_rejoined_not_repointed() {
     let s2 = sample_of(&mut lab, 2);
     s2.replayed = Some(Lsn(s2.wal.0 + 100));
     // Its WAL hasn't been counted, so the rejoin begins with a dump.
-    let line = key_line(&lab, &view(), (80, 24));
-    assert!(line.starts_with(" Y how to save the rows on s2 "), "{line}");
+    let line = suggestions(&lab, &view(), (160, 45));
+    assert!(line.starts_with("Y how to save the rows on s2"), "{line}");
     assert_eq!(lab.first_group().lags()[0].behind, None);
 }
 
@@ -165,8 +184,8 @@ fn a_cut_is_healed_before_a_rejoin() {
     lab.shared
         .links
         .inject(which.directed_pairs(lab.groups[0].node_names()), kind);
-    let line = key_line(&lab, &view(), (80, 24));
-    assert!(line.starts_with(" B heal all ") && !line.contains("rejoin"), "{line}");
+    let line = suggestions(&lab, &view(), (160, 45));
+    assert!(line.starts_with("B heal all") && !line.contains("rejoin"), "{line}");
 }
 
 #[test]
@@ -304,19 +323,6 @@ fn the_heartbeat_alone_is_no_lag() {
 }
 
 #[test]
-fn rule_key_is_labelled_with_the_next_value() {
-    for (rule, label) in [
-        ("", "S FIRST 1"),
-        ("FIRST 1 (s1, s2)", "S FIRST 2"),
-        ("FIRST 2 (s1, s2)", "S ANY 1"),
-        ("ANY 1 (s1, s2)", "S sync off"),
-    ] {
-        let line = key_line(&models::live(2, rule), &view(), (160, 45));
-        assert!(line.contains(label), "{line}");
-    }
-}
-
-#[test]
 fn rule_window_never_applies_off_by_surprise() {
     let lab = models::live(2, "");
     let mut view = view();
@@ -437,11 +443,9 @@ fn key_line_offers_to_thaw_the_standby_that_a_failover_needs() {
     lab.state("s1", NodeState::Frozen);
     lab.state("p", NodeState::Exited(None));
 
-    assert_shows(&lab.model, &view(), &["f thaw s1"]);
-    assert!(
-        !key_line(&lab.model, &view(), (160, 45)).contains("O failover"),
-        "it would fail without s1"
-    );
+    let line = suggestions(&lab.model, &view(), (120, 30));
+    assert!(line.contains("f thaw s1"), "{line}");
+    assert!(!line.contains("O failover"), "it would fail without s1");
     let thaw = Intent::Command("thaw s1".parse().unwrap());
     assert_eq!(press(&mut view(), &lab.model, Key::Char('f')), [thaw]);
 }

@@ -4,21 +4,18 @@ use insta::assert_snapshot;
 use proptest::prelude::*;
 use ratatui::style::Modifier;
 use replab_model::Lab;
-use replab_ui::panels::shell::ShellScreen;
+use replab_ui::panels::terminal::{Emulator, Program};
 use replab_ui::view::View;
 
 use super::{picture, view};
 use crate::support::models::{self, name};
+use crate::support::screen::enter_terminal;
 
 /// A view whose shell has the keys, and has printed thirty lines and a prompt.
 fn typing(lab: &Lab, size: (u16, u16)) -> View {
     let mut view = View { size, ..view() };
-    let mut shell = ShellScreen::new(name("s1"));
-    shell.process_output(((1..=30).map(|n| format!("line {n}\r\n")).collect::<String>() + "s1$ ").as_bytes());
-    view.shell.screens.push(shell);
-    view.enter_shell(name("s1"));
-    let size = view.focused_shell_size(lab).unwrap();
-    view.shell.screens[0].resize(size);
+    let output = (1..=30).map(|n| format!("line {n}\r\n")).collect::<String>() + "s1$ ";
+    enter_terminal(&mut view, lab, Program::Shell, &name("s1"), &output);
     view
 }
 
@@ -44,51 +41,76 @@ fn shell_prompt_is_visible_at_every_size() {
             let mut view = typing(&lab, size);
             let drawn = picture(&lab, &view, size);
             assert!(
-                [" p ", "line 30", "s1$", "Ctrl-]"]
+                [" p ", "line 30", "s1$", "lab keys"]
                     .iter()
                     .all(|part| drawn.contains(part)),
                 "{drawn}"
             );
-            view.leave_console();
+            view.leave_terminal();
             let drawn = picture(&lab, &view, size);
-            assert!(drawn.contains("s1$") && !drawn.contains("Ctrl-]"), "{drawn}");
+            // A lesson's text comes first once the shell no longer has the keys.
+            let is_shown = drawn.contains("s1$") || lab.shared.script.is_some();
+            assert!(is_shown && !drawn.contains("lab keys"), "{drawn}");
         }
     }
 }
 
 #[test]
 fn wide_character_at_the_new_edge_can_be_overwritten() {
-    let mut shell = ShellScreen::new(name("p"));
-    shell.process_output("abc漢\r".as_bytes());
+    let mut shell = Emulator::default();
+    shell.process_output("\x1b[?1049habc漢\r".as_bytes());
     shell.resize((4, 5));
     shell.process_output(b"wxyz");
-    assert_eq!(shell.terminal().contents(), "wxyz");
+    assert_eq!(shell.screen().contents(), "wxyz");
 }
 
 #[test]
 fn wide_character_on_the_hidden_screen_survives_a_resize() {
-    let mut shell = ShellScreen::new(name("p"));
+    let mut shell = Emulator::default();
     shell.process_output(format!("{}\r\n\x1b[?1049h", "漢".repeat(36)).as_bytes());
     shell.resize((71, 10));
     shell.process_output(b"\x1b[?1049l\x1b[H\x1b[Jprompt");
-    assert_eq!(shell.terminal().contents(), "prompt");
+    assert_eq!(shell.screen().contents(), "prompt");
 }
 
 #[test]
 fn resize_does_not_break_an_unfinished_escape_sequence() {
-    let mut shell = ShellScreen::new(name("p"));
+    let mut shell = Emulator::default();
     shell.process_output(b"\x1b[3");
     shell.resize((40, 5));
     shell.process_output(b"1mred");
-    assert_eq!(shell.terminal().contents(), "red");
+    assert_eq!(shell.screen().contents(), "red");
 }
 
 #[test]
 fn a_prompt_with_only_blanks_is_empty() {
-    for (typed, is_empty) in [("", true), ("   ", true), (" l", false)] {
-        let mut shell = ShellScreen::new(name("p"));
-        shell.process_output(format!("p$ {typed}").as_bytes());
-        assert_eq!(shell.is_at_empty_prompt(), is_empty, "{typed:?}");
+    for (line, is_empty) in [
+        ("p$ ", true),
+        ("p$    ", true),
+        ("p$  l", false),
+        ("lab@p=# ", true),
+        ("lab@p=*> ", true),
+        ("lab@p=# SELECT ", false),
+        ("lab@p-# ", false),
+        ("lab@p'# ", false),
+    ] {
+        let mut view = View {
+            size: (80, 24),
+            ..view()
+        };
+        enter_terminal(&mut view, &models::loaded(), Program::Shell, &name("p"), line);
+        assert_eq!(view.terminals.all[0].is_at_empty_prompt(), is_empty, "{line:?}");
+    }
+}
+
+#[test]
+fn a_resize_wraps_the_lines_again_and_loses_no_text() {
+    let mut shell = Emulator::default();
+    let text = format!("{}\nlab@p=# SELECT", "x".repeat(70));
+    shell.process_output(text.replace('\n', "\r\n").as_bytes());
+    for size in [(39, 10), (80, 10)] {
+        shell.resize(size);
+        assert_eq!(shell.screen().contents(), text);
     }
 }
 
@@ -96,7 +118,9 @@ fn a_prompt_with_only_blanks_is_empty() {
 fn standout_is_drawn_in_reverse() {
     let lab = models::loaded();
     let mut view = typing(&lab, (80, 24));
-    view.shell.screens[0].process_output("\x1b[3m§\x1b[23m".as_bytes());
+    view.terminals.all[0]
+        .emulator
+        .process_output("\x1b[3m§\x1b[23m".as_bytes());
     let drawn = replab_ui::render_to_buffer(&lab, &view);
     assert_eq!(
         drawn.content.iter().find(|cell| cell.symbol() == "§").unwrap().modifier,
@@ -130,7 +154,7 @@ proptest! {
     fn random_output_and_resizes_never_panic(events in prop::collection::vec(terminal_event(), 0..80)) {
         let lab = models::loaded();
         let mut view = typing(&lab, (60, 16));
-        let shell = &mut view.shell.screens[0];
+        let shell = &mut view.terminals.all[0].emulator;
         for event in events {
             match event {
                 TerminalEvent::Output(bytes) => drop(shell.process_output(&bytes)),

@@ -167,7 +167,7 @@ impl OracleRun {
         let rule = self.rule(round.rule, &cast);
         for command in [
             RuleCommand::Sync(rule).into(),
-            WorkloadCommand::Commit(round.level).into(),
+            WorkloadCommand::Commit(Some(round.level)).into(),
             WorkloadCommand::Resume.into(),
         ] {
             self.send(&command);

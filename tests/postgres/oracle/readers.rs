@@ -126,7 +126,7 @@ pub async fn capture(harness: &mut Harness, route: &str) -> ReadCapture {
         route: route.to_owned(),
         answering: &answered & &answering(model),
         from: model.readers.targets.nodes.iter().map(ToString::to_string).collect(),
-        remote_apply: model.writer.plan.level == CommitLevel::RemoteApply,
+        remote_apply: model.writer.level() == CommitLevel::RemoteApply,
         nodes: model
             .readers
             .nodes

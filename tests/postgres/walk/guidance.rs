@@ -100,7 +100,7 @@ impl Walk {
             let server = servers.get(group.write_target_name()?.as_str())?;
             let is_current = match &effect.change {
                 SetupChange::Rule(_, new) => SyncRule::from_setting(&server.rule).as_ref() == Some(new),
-                SetupChange::Level(_, new) => *new == group.writer.plan.level,
+                SetupChange::Level(_, new) => *new == group.writer.level(),
                 SetupChange::Links(_, new) => new.iter().all(|fault| group.shared.links.faults().contains(fault)),
                 SetupChange::Distance => true,
             };

@@ -164,7 +164,7 @@ fn group(lab: &Lab, model: Model, watch: Option<&Comparison>) -> GroupFrame {
         clients_lane: model.incidents.state_of_clients(),
         ms_since_ack: model.incidents.last_acknowledged_at().map(|at| now.ms_since(at)),
         has_blocked_client: model.blocked_commits().iter().any(BlockedCommit::is_from_lab_client),
-        level: model.writer.plan.level,
+        level: model.writer.level(),
         latency: model.commit_latency(),
         ms_since_result: now.ms_since(promoted_at.max(verified_at).unwrap_or_default()),
         stale,

@@ -62,6 +62,7 @@ fn commits_wait(model: &mut Lab) {
             age_us: 4_000_000 - i64::from(i) * 1_300,
             application: format!("replab writer {}", i + 1),
             query: "INSERT INTO replab.writes VALUES ($1, $2)".into(),
+            xid: None,
         })
         .collect();
 

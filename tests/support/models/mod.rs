@@ -20,7 +20,7 @@ use replab_model::cluster::work::ledger::{Ack, IdRange, Ledger, WriteIds};
 use replab_model::cluster::work::verdict::{NodeTally, SplitBrainSide, Verification};
 use replab_model::lessons::script::{QuizQuestion, Script, Step, StepKind, StepProgress, StepResult};
 use replab_model::vocabulary::ids::OpId;
-use replab_model::vocabulary::terms::{CommitLevel, SyncState};
+use replab_model::vocabulary::terms::SyncState;
 use replab_model::{ExactStep, Group, Lab, LabStage, LogEntry, Lsn, Node, NodeName, Op, Stamp};
 
 mod failures;
@@ -73,6 +73,7 @@ fn sample(role: Role, wal: u64) -> Sample {
         waiting: Vec::new(),
         settings: NodeSettings {
             synchronous_standby_names: String::new(),
+            login_level: None,
             synchronous_commit: "on".into(),
             wal_sender_timeout_ms: 5_000,
             wal_receiver_timeout_ms: 5_000,
@@ -192,7 +193,8 @@ pub fn live(standbys: u32, rule: &str) -> Lab {
         target: Some(name("p")),
         clients: 4,
         rate: Rate::PerSecond(20),
-        level: CommitLevel::On,
+        level: None,
+        login_level: None,
         paused: true,
         held: false,
         mix: None,

@@ -104,6 +104,7 @@ impl Editor {
             argv,
             env: Vec::new(),
             terminal: None,
+            pane: None,
         };
         let mut shell = open_shell(self.lab.as_deref(), request).await?;
         for input in [ShellInput::Stdin(stdin), ShellInput::End] {

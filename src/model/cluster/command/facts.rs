@@ -189,6 +189,15 @@ impl Command {
         matches!(self.split_group().1, Self::Workload(_))
     }
 
+    /// Whether it stands for a DBA's work or for a fault. The others only observe, set what the clients do, or are
+    /// already SQL or a shell's line.
+    pub fn is_work_on_servers(&self) -> bool {
+        !matches!(
+            self.split_group().1,
+            Self::Lab(_) | Self::Shell(_) | Self::Watch(_) | Self::Workload(_) | Self::Trace(_)
+        )
+    }
+
     /// Whether it is `conflict`.
     pub fn is_conflict(&self) -> bool {
         matches!(self, Self::SharedRows(SharedRowsCommand::Conflict(..)))

@@ -15,7 +15,7 @@ pub enum WatchCommand {
 
 spellings! {
     WatchCommand;
-    "watch" "SQL | off" "show a query's rows on every server side by side, live, with differences marked; it runs read-only"
+    "watch" "SQL | off" "show a query's rows on every server side by side, live, with differences marked; it runs read-only. dbname=NAME before the query chooses another database"
         with { only_sets_drawn_state: true, free_text_from: Some(0) }:
         ["off"] => Off;
         [(query..)] => Query(query);

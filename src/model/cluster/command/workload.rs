@@ -21,7 +21,8 @@ pub enum Rate {
 /// A command for the clients.
 #[derive(Clone, Debug, PartialEq)]
 pub enum WorkloadCommand {
-    Commit(CommitLevel),
+    /// None leaves the level to PostgreSQL.
+    Commit(Option<CommitLevel>),
     Clients(u32),
     Rate(Rate),
     Pause,
@@ -37,9 +38,11 @@ const WRITES: std::ops::RangeInclusive<u32> = 1..=1_000_000;
 
 spellings! {
     WorkloadCommand;
-    "commit" "off | local | remote_write | on | remote_apply" "set the writer's synchronous_commit"
-        with { keywords: &[(0..1, CommitLevel::WORDS)] }:
-        [(level..)] => Commit(level);
+    "commit" "off | local | remote_write | on | remote_apply | default"
+        "set the writer's synchronous_commit; default: that of the server, the database or the role"
+        with { keywords: &[(0..1, &["off", "local", "remote_write", "on", "remote_apply", "default"])] }:
+        ["default"] => Commit(None);
+        [(level..)] => Commit(Some(level));
     "clients" "N" "set the number of writing clients (0 to 64)"
         with { keywords: &[(0..1, &["1", "4", "8", "16", "64"])] }:
         [n] if n <= 64, "there can be 64 clients at most" => Clients(n);

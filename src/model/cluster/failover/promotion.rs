@@ -53,6 +53,7 @@ pub(crate) fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Mil
         }
         Milestone::Followed => h.repointed = Some(model.shared.now),
         Milestone::Counted(_)
+        | Milestone::Sending(_)
         | Milestone::Executed(_)
         | Milestone::Measured(_)
         | Milestone::UnloggedTables(..)

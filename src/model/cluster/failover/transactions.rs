@@ -3,17 +3,18 @@
 //! A commit record doesn't show whether its client got an answer, so these transactions are called *committed*, and not
 //! *acknowledged*.
 
+use std::ops::RangeInclusive;
+
 use serde::{Deserialize, Serialize};
 
 use crate::Lsn;
+use crate::cluster::nodes::statements::LAB_DATABASE;
 use crate::vocabulary::text::{count_with_noun, joined};
 
 /// A count lists this many of its transactions, the latest ones.
 pub const MAX_LISTED: usize = 100;
 /// A sentence names this many tables.
 const MAX_NAMED: usize = 3;
-/// The tables of this database are named without it.
-const LAB_DATABASE: &str = "lab";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowChanges {
@@ -98,8 +99,11 @@ pub struct Transaction {
     pub xid: u32,
     /// Where its commit record is.
     pub lsn: Lsn,
+    /// When it committed, by the server's clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_us: Option<i64>,
     pub tables: Vec<TableChanges>,
-    /// The statement that committed it, if that went through the lab. The model adds it.
+    /// The statement that committed it, if that went through the lab and is certain. The model adds it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub statement: Option<String>,
     /// Whether the lab saw the server's answer to that statement.
@@ -116,6 +120,10 @@ pub struct TransactionCount {
     pub tables: Vec<TableChanges>,
     /// The last [`MAX_LISTED`] of them, the oldest first.
     pub latest: Vec<Transaction>,
+    /// The times of the last [`MAX_LISTED`] other commits that aren't the lab's own: those before the fork, those that only
+    /// wrote to tables without WAL, and those that `latest` has no room for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unlisted_times_us: Vec<i64>,
     /// The committed writes of the lab's clients.
     pub client_writes: u64,
     /// False if some of the WAL is gone or couldn't be read, so that there may be more.
@@ -144,7 +152,26 @@ impl TransactionCount {
         }
         self.unlogged_tables.extend(later.unlogged_tables);
         self.latest.extend(later.latest);
-        self.latest.drain(..self.latest.len().saturating_sub(MAX_LISTED));
+
+        let dropped = self.latest.drain(..self.latest.len().saturating_sub(MAX_LISTED));
+        let unlisted = &mut self.unlisted_times_us;
+        unlisted.extend(dropped.filter_map(|transaction| transaction.time_us));
+        unlisted.extend(later.unlisted_times_us);
+        unlisted.sort_unstable();
+        unlisted.drain(..unlisted.len().saturating_sub(MAX_LISTED));
+    }
+
+    /// Whether this transaction committed within these times, and no other did, apart from the lab's own.
+    pub(crate) fn is_only_commit_in(&self, transaction: &Transaction, window_us: &RangeInclusive<i64>) -> bool {
+        if !transaction.time_us.is_some_and(|time| window_us.contains(&time)) {
+            return false;
+        }
+
+        let unlisted = &self.unlisted_times_us;
+        let may_have_forgotten_one = unlisted.len() >= MAX_LISTED && unlisted[0] >= *window_us.start();
+        let listed = self.latest.iter().filter_map(|other| other.time_us);
+        let times = listed.chain(unlisted.iter().copied());
+        !may_have_forgotten_one && times.filter(|time| window_us.contains(time)).count() == 1
     }
 
     pub fn rows(&self) -> u64 {

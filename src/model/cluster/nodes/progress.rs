@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::archive::segment::SEGMENT_BYTES;
 use crate::cluster::nodes::inspection::{Inspection, Wait};
 use crate::cluster::nodes::sample::{LockWait, Sample, WaitingCommit};
+use crate::cluster::nodes::session_waits::BlockedSession;
 use crate::{Lsn, ModelMut, Node, NodeName, Stamp};
 
 /// The end of the WAL may be in the middle of a record, which nobody can replay or decode until the rest is written. So a
@@ -38,6 +39,9 @@ pub struct Progress {
     pub(crate) waiting_commit_lsn: Option<Lsn>,
     /// Sessions that have waited long for a lock, and when that was last seen.
     pub(super) lock_wait: Option<(Stamp, LockWait)>,
+    /// The sessions that are waiting for a lock. The lab only asks for them while the node has a terminal.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) blocked_sessions: Vec<BlockedSession>,
     /// Why the last inspection failed.
     pub(crate) inspection_error: Option<String>,
     /// Whether it has ever been seen with a subscription.

@@ -11,8 +11,10 @@ use crate::cluster::failover::wal_counts::WalReading;
 use crate::cluster::network::links::Traffic;
 use crate::cluster::nodes::data_directory::DataDirectory;
 use crate::cluster::nodes::inspection::Inspection;
+use crate::cluster::nodes::session_waits::BlockedSession;
 use crate::cluster::nodes::setup::Setup;
 use crate::cluster::patroni::observations::PatroniObservation;
+use crate::cluster::work::commit_level::DefaultLevel;
 use crate::vocabulary::error_report::ErrorReport;
 use crate::vocabulary::terms::{Stream, SyncState, WalStatus};
 use crate::{Lsn, NodeName};
@@ -150,6 +152,9 @@ pub struct WaitingCommit {
     pub application: String,
     /// The first 120 characters of its statement.
     pub query: String,
+    /// Its transaction, unless it is one of the lab's writers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub xid: Option<u32>,
 }
 
 /// Settings that the lab always shows, as the node reports them.
@@ -157,6 +162,9 @@ pub struct WaitingCommit {
 pub struct NodeSettings {
     /// synchronous_standby_names, verbatim.
     pub synchronous_standby_names: String,
+    /// On a primary, the `synchronous_commit` that the role or the database of the lab's clients has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login_level: Option<DefaultLevel>,
     /// The `synchronous_commit` that new sessions get.
     pub synchronous_commit: String,
     /// wal_sender_timeout in milliseconds.
@@ -341,6 +349,8 @@ pub enum NodeObservation {
     Subscriptions(SubscriberSample),
     /// Sessions that have waited long for a lock; None if there are none.
     Locked(Option<LockWait>),
+    /// All sessions that are waiting for a lock now.
+    Blocked(Vec<BlockedSession>),
     /// What its processes wait for. An empty inspection is sent only once.
     Inspected(Box<Inspection>),
     /// It answers samples, but could not be inspected for this reason.

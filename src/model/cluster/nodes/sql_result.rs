@@ -14,10 +14,13 @@ pub struct SqlResult {
     pub more: u64,
     /// Command tag ("INSERT 0 1", "SELECT 3").
     pub tag: String,
-    /// Notices, as "WARNING: text".
+    /// Notices, as "WARNING: text", each followed by its detail and its hint.
     pub notices: Vec<String>,
     /// SQLSTATE and message of the server's error.
     pub error: Option<(String, String)>,
+    /// The error's further lines, as "DETAIL: text" and "HINT: text".
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub error_details: Vec<String>,
     /// Whether the time limit passed without an answer: the statement may still run.
     #[serde(default)]
     pub timed_out: bool,
@@ -38,6 +41,19 @@ worded! {
         /// A transaction is open that can only be rolled back.
         Failed = "failed",
         Closed = "closed",
+    }
+}
+
+impl SessionState {
+    pub fn is_in_transaction(self) -> bool {
+        matches!(self, Self::InTransaction | Self::Failed)
+    }
+}
+
+impl SqlResult {
+    /// The error's further lines, as the end of a sentence that has its message.
+    pub fn error_suffix(&self) -> String {
+        self.error_details.iter().map(|line| format!("; {line}")).collect()
     }
 }
 
@@ -67,7 +83,7 @@ pub(crate) fn format_first_rows(rows: &[Vec<String>]) -> String {
 /// A result in one line: rows, error or command tag, then the notices.
 pub fn summarize_result(actual: &SqlResult) -> String {
     let main = match &actual.error {
-        Some((state, message)) => format!("SQLSTATE {state}: {message}"),
+        Some((state, message)) => format!("SQLSTATE {state}: {message}{}", actual.error_suffix()),
         None if actual.columns.is_empty() => actual.tag.clone(),
         None => format_first_rows(&rows_as_text(actual)),
     };

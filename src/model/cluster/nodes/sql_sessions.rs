@@ -35,7 +35,7 @@ impl SqlSessionStatus {
     }
 
     pub fn is_in_transaction(&self) -> bool {
-        matches!(self.state, SessionState::InTransaction | SessionState::Failed)
+        self.state.is_in_transaction()
     }
 
     pub fn is_open(&self) -> bool {
@@ -51,6 +51,12 @@ impl Shared {
             Some(s) if s.is_open() && s.node != *node => Err(format!("session {name} is on {}, not on {node}", s.node)),
             _ => Ok(()),
         }
+    }
+
+    /// Whether the user has opened this session, which then has the user's rights.
+    pub(crate) fn is_session_of_user(&self, name: &NodeName) -> bool {
+        let session = self.sessions.get(name);
+        session.is_some_and(|session| session.is_open() && session.origin != CommandOrigin::Script)
     }
 
     /// Records the start of a statement, opening the session if necessary.

@@ -2,14 +2,58 @@
 //! holds until a failure is reported.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::messages::Effect;
+use crate::vocabulary::sql::{TokenKind, is_word_byte, tokens};
 use crate::vocabulary::text::joined;
 use crate::{Lab, Node, NodeName, OpId, Stamp};
 
 pub mod comparison;
+
+const DATABASE_PREFIX: &str = "dbname=";
+
+/// The argument of `watch`, such as `TABLE orders` or `dbname=shop TABLE orders`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WatchedQuery<'a> {
+    /// None for the lab's own database.
+    pub database: Option<String>,
+    pub text: &'a str,
+}
+
+impl<'a> WatchedQuery<'a> {
+    pub fn parse(argument: &'a str) -> Self {
+        let rest = argument.strip_prefix(DATABASE_PREFIX).unwrap_or_default();
+        let Some((kind, name)) = tokens(rest).next() else {
+            return Self {
+                database: None,
+                text: argument,
+            };
+        };
+
+        let database = match name.strip_prefix('"').and_then(|name| name.strip_suffix('"')) {
+            Some(quoted) if kind == TokenKind::QuotedName => quoted.replace("\"\"", "\""),
+            _ => name.to_owned(),
+        };
+        Self {
+            database: Some(database),
+            text: rest[name.len()..].trim_start(),
+        }
+    }
+}
+
+impl fmt::Display for WatchedQuery<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.database {
+            Some(name) if name.bytes().all(is_word_byte) => write!(f, "{DATABASE_PREFIX}{name} ")?,
+            Some(name) => write!(f, "{DATABASE_PREFIX}\"{}\" ", name.replace('"', "\"\""))?,
+            None => {}
+        }
+        f.write_str(self.text)
+    }
+}
 
 /// How many results of each server are kept: the current one, and those before it.
 const KEPT_RESULTS: usize = 4;

@@ -81,7 +81,7 @@ impl Model<'_> {
             .filter(|out| out.state.is_healthy())
             .map(|out| out.to.as_str())
             .collect();
-        let level = self.writer.plan.level;
+        let level = self.writer.level();
         let followed = self.has_connected_standby();
         let context = RuleContext {
             server,

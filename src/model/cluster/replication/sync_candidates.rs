@@ -182,7 +182,7 @@ impl Model<'_> {
     }
 
     fn waits_for_replay(self) -> bool {
-        self.writer.plan.level == CommitLevel::RemoteApply
+        self.writer.level() == CommitLevel::RemoteApply
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::Shared;
 use crate::cluster::command::action::SqlRights;
-use crate::cluster::command::{Command, CommandOrigin};
+use crate::cluster::command::{Command, CommandOrigin, Sql};
 use crate::cluster::nodes::statements::Statement;
 use crate::lessons::script::{Disclosure, Experiment, Script};
 
@@ -11,10 +11,26 @@ impl Shared {
     pub(crate) fn sql_rights(&self, origin: CommandOrigin) -> SqlRights {
         if origin == CommandOrigin::Script {
             SqlRights::Lesson
-        } else if self.lesson().is_some_and(|lesson| lesson.limits_learner_sql) {
+        } else if self.limits_learner_sql() {
             SqlRights::Learner
         } else {
             SqlRights::Superuser
+        }
+    }
+
+    /// Whether the lesson is a stranger's, and may have left code in the database. The user's SQL is no superuser's then.
+    pub fn limits_learner_sql(&self) -> bool {
+        self.lesson().is_some_and(|lesson| lesson.limits_learner_sql)
+    }
+
+    /// Whose statement this is. A session that a turn asks for is the lesson's, because later steps continue in it.
+    pub(crate) fn owner_of_sql(&self, sql: &Sql, origin: CommandOrigin) -> CommandOrigin {
+        let expected = self.script.as_ref().and_then(Script::expected_command);
+        let expected_session = expected.and_then(|command| command.sql()?.session.as_ref());
+        if sql.session.is_some() && sql.session.as_ref() == expected_session {
+            CommandOrigin::Script
+        } else {
+            origin
         }
     }
 

@@ -10,6 +10,7 @@ use crate::cluster::journal::Journal;
 use crate::cluster::messages::Platform;
 use crate::cluster::network::links::{Links, Traffic};
 use crate::cluster::network::regions::Regions;
+use crate::cluster::nodes::psql::{ConnectionId, PsqlSession};
 use crate::cluster::nodes::sql_result::SqlResult;
 use crate::cluster::nodes::sql_sessions::SqlSessionStatus;
 use crate::cluster::nodes::statements::Statement;
@@ -141,7 +142,7 @@ pub struct Shared {
     pub drifted_at: Option<Stamp>,
     /// The result of the last `sql`, and its node.
     pub sql: Option<(NodeName, SqlResult)>,
-    /// The last statements of `sql`, the oldest first.
+    /// The last statements of `sql` and of psql, the oldest first.
     pub statements: VecDeque<Statement>,
     /// The results of the last operations that ran SQL.
     pub sql_results: BTreeMap<OpId, SqlResult>,
@@ -152,6 +153,9 @@ pub struct Shared {
     pub marked_write: Option<MarkedWrite>,
     /// The persistent sessions, by name.
     pub sessions: BTreeMap<NodeName, SqlSessionStatus>,
+    /// The open connections of psql.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub psql_sessions: BTreeMap<ConnectionId, PsqlSession>,
     /// How the last operations ended, for a lesson that waits for them: None means success.
     pub finished_ops: BTreeMap<OpId, Option<String>>,
     /// Operations in progress.

@@ -77,7 +77,7 @@ impl Setup {
         let (links, other_links) = faults.partition(|fault| is_in_group(&fault.from) && is_in_group(&fault.to));
         Some(Self {
             rule: model.write_target_rule()?,
-            level: model.writer.plan.level,
+            level: model.writer.level(),
             links,
             distances,
             server: model.write_target_name()?.clone(),

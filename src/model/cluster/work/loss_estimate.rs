@@ -66,7 +66,7 @@ impl Model<'_> {
 
         let wal = &self.ledger.acked_wal;
         let has_rule = self.write_target_rule().is_some_and(|rule| rule.is_on());
-        let is_synchronous = has_rule && self.writer.plan.level.waits_for_standbys();
+        let is_synchronous = has_rule && self.writer.level().waits_for_standbys();
         let has_failed = self.primary_node().is_some_and(|primary| !primary.is_responding());
 
         // No further sample will show where the last writes are. A standby that was behind already can't have them.

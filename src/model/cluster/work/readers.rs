@@ -336,7 +336,7 @@ pub(crate) fn on_pulse(model: &mut ModelMut, pulse: ReadPulse) {
     let now = model.shared.now;
     let setup = WriteSetup {
         rule: model.write_target_rule_text().map(str::to_owned),
-        level: Some(model.writer.plan.level),
+        level: Some(model.writer.level()),
         is_paused: model.writer.plan.paused,
     };
 

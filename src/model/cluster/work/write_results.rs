@@ -27,7 +27,7 @@ pub(crate) fn on_attempts(model: &mut ModelMut, ranges: &[IdRange]) -> Vec<Effec
 pub(crate) fn on_acks(model: &mut ModelMut, answers: &[(IdRange, Ack)]) -> Vec<Effect> {
     model.ledger.record_acks(answers);
     model.place_acks(answers);
-    model.ledger.had_unflushed_commits |= model.writer.plan.level == CommitLevel::Off;
+    model.ledger.had_unflushed_commits |= model.writer.level_of_acks() == CommitLevel::Off;
     for (writes, ack) in answers {
         model.group.writer.log.record(model.shared.now, *writes, Some(*ack));
     }
@@ -139,7 +139,7 @@ pub(crate) fn resolve_guarantee(model: &mut ModelMut) {
 /// About how many acknowledged writes are only in the primary's WAL buffers. With `synchronous_commit = off`, a commit
 /// stays there until the WAL writer or the heartbeat flushes it, which takes half of their interval on average.
 fn unflushed_writes(model: Model) -> u64 {
-    if model.writer.plan.level != CommitLevel::Off {
+    if model.writer.level() != CommitLevel::Off {
         return 0;
     }
     let interval_s = if model.heartbeat {
@@ -180,12 +180,19 @@ fn commits_wait_for_sync_rule(model: Model) -> bool {
     let writer = &model.writer;
     let writes_to_primary = writer.arrived == model.primary && writer.plan.target == model.primary;
     let has_rule = model.sampled_rule.as_ref().is_some_and(|rule| !rule.is_empty());
-    writer.plan.level.waits_for_standbys() && writes_to_primary && has_rule
+    clients_wait_for_standbys(model) && writes_to_primary && has_rule
 }
 
 /// Whether `synchronous_mode_strict` promises the writer's commits, whatever the rule and the server are.
 fn commits_are_promised_by_patroni(model: Model) -> bool {
-    model.has_strict_patroni() && model.writer.plan.level.waits_for_standbys()
+    model.has_strict_patroni() && clients_wait_for_standbys(model)
+}
+
+/// Whether the level in force waits for standbys, and that of the last acknowledged commits did too.
+fn clients_wait_for_standbys(model: Model) -> bool {
+    let writer = &model.writer;
+    let has_new_acks = model.ledger.undecided_count() > 0;
+    writer.level().waits_for_standbys() && (!has_new_acks || writer.level_of_acks().waits_for_standbys())
 }
 
 /// Whether every other member of the cluster has flushed the primary's WAL up to `at`, as the primary reports it.

@@ -7,6 +7,8 @@ use crate::cluster::messages::{WriterPlan, WriterPulse};
 use crate::cluster::nodes::topology::GroupName;
 use crate::cluster::work::burst::Burst;
 use crate::cluster::work::client_log::ClientLog;
+use crate::cluster::work::commit_level::DefaultLevel;
+use crate::vocabulary::terms::CommitLevel;
 use crate::{NodeName, Stamp};
 
 /// A pulse that arrives this long after a moment covers all writes tried before it: pulses come every 250 ms.
@@ -29,6 +31,10 @@ pub struct Writer {
     pub plan: WriterPlan,
     /// What they were to do at first: `reset` returns to it.
     pub first: WriterPlan,
+    /// The level that PostgreSQL gives them, by the last sample of their server.
+    pub default_level: DefaultLevel,
+    /// See [`Msg::CommitLevel`](crate::cluster::messages::Msg::CommitLevel).
+    pub acked_level: Option<CommitLevel>,
     /// Whether the target follows the primary.
     pub follows: bool,
     /// The group that they write to, while their own has no server that accepts writes.

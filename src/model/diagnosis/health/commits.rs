@@ -173,7 +173,7 @@ impl<'a> Model<'a> {
             explained(CauseName::NoFlushPosition, text)
         } else if let Cause::SlowReplay(standby) = finding.cause {
             explain_slow_replay(standby)
-        } else if is_unmet && self.writer.plan.level.waits_for_standbys() {
+        } else if is_unmet && self.writer.level().waits_for_standbys() {
             explained(CauseName::SynchronousRule, self.describe_rule().text)
         } else {
             let text = "A commit returns only when enough of the standbys in synchronous_standby_names have confirmed \

@@ -225,8 +225,8 @@ quantities! {
     "streaming" Lab Count "streaming standbys: #" "standbys that stream from the server that the clients write to" => |m| count_standbys_where(m, |r| r.link == LinkStatus::Connected(Stream::Streaming));
     "lagging" Lab Count "standbys that are behind: #" "standbys that haven't replayed all WAL from the server that the clients write to" => |m| count_standbys_where(m, |r| r.behind != Some(0));
     "rule" Lab Text "rule: #" "synchronous_standby_names of the server that the clients write to, or off" => |m| text_or_unknown(m.write_target_rule_text().map(|rule| if rule.is_empty() { "off" } else { rule }));
-    "level" Lab Text "synchronous_commit: #" "the writer's synchronous_commit" => |m| text_or_unknown(m.writer.plan.level.word());
-    "level_flushes" Lab Text "commit level is on or stronger: #" "yes if the writer's synchronous_commit is on or remote_apply" => |m| yes_no_value(["on", "remote_apply"].contains(&m.writer.plan.level.word()));
+    "level" Lab Text "synchronous_commit: #" "the writer's synchronous_commit" => |m| text_or_unknown(m.writer.level().word());
+    "level_flushes" Lab Text "commit level is on or stronger: #" "yes if the writer's synchronous_commit is on or remote_apply" => |m| yes_no_value(["on", "remote_apply"].contains(&m.writer.level().word()));
     "waiting" Lab Count "waiting commits: #" "commits waiting for a standby on the server that the clients write to" => |m| count_or_unknown(responsive_write_target(m).map(|_| m.commits_awaiting_standby().len() as u64));
     "tried" Lab Count "writes tried: #" "writes attempted" => |m| count_or_unknown(m.ledger.counts().tried);
     "acked" Lab Count "writes acknowledged: #" "writes acknowledged" => |m| count_or_unknown(m.ledger.counts().acked);

@@ -67,6 +67,16 @@ pub(crate) fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], un
     }
 }
 
+/// Adds a command to the learner's record. Unless it was refused, it also asks for the test of their repair.
+pub(crate) fn record_learners_command(lab: &mut Lab, command: &Command, is_refused: bool) {
+    let now = lab.shared.now;
+    let Some(script) = lab.shared.lesson_mut() else { return };
+    script.record_command(now, command, is_refused);
+    if !is_refused && !command.is_why() && !script.experiments().is_empty() {
+        script.goal.test.request(now);
+    }
+}
+
 /// The command of a turn that its target state has ended, until the lesson has gone past the next text.
 fn late_command(script: &Script) -> Option<&Command> {
     let turn = script.turn_ended_by_effect?;

@@ -1,7 +1,7 @@
 //! The key handlers of the main screen, referenced from `bindings::TABLE`.
 
 use replab_model::cluster::command::{
-    Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction, RuleCommand,
+    Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction, RuleCommand, WorkloadCommand,
 };
 use replab_model::cluster::journal::Tone;
 use replab_model::cluster::messages::Playback;
@@ -76,13 +76,15 @@ pub(crate) fn toggle_cut(model: Model, view: &View) -> KeyResult<Command> {
         let upstream = LinkEnd::from(upstream.clone());
         (vec![upstream.clone()], LinkSelector::Between(upstream, name.clone()))
     } else {
-        let others = primaries_linked_with(model, &node.name);
+        let mut others = primaries_linked_with(model, &node.name);
+        if others.is_empty() {
+            let of_group = model.node_names().filter(|other| **other != node.name);
+            others.extend(of_group.cloned().map(LinkEnd::from));
+        }
         (others.clone(), LinkSelector::Across(vec![name.clone()], others))
     };
     if others.is_empty() {
-        return Err(format!(
-            "{name} has no upstream: select a standby, then press x to cut its upstream link"
-        ));
+        return Err(format!("{name} is the only server, so it has no link to cut"));
     }
 
     let command = if others.iter().all(|other| model.shared.links.is_cut(other, &name)) {
@@ -120,6 +122,13 @@ pub(crate) fn toggle_replay_pause(model: Model, view: &View) -> KeyResult<Comman
         NodeCommand::PauseReplay(name)
     };
     Ok(command.into())
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "it is a key handler")]
+pub(crate) fn next_commit_level(model: Model, _: &View) -> KeyResult<Command> {
+    let writer = &model.writer;
+    let current = writer.plan.level.unwrap_or(writer.default_level.level);
+    Ok(WorkloadCommand::Commit(writer.choice_for(current.next_level_wrapping())).into())
 }
 
 pub(crate) fn add_standby(model: Model, view: &View) -> KeyResult<Command> {
@@ -380,7 +389,6 @@ pub(crate) fn select_next_group(lab: &Lab, view: &mut View) {
 pub(crate) fn move_cursor(lab: &Lab, view: &mut View, by: isize) {
     let model = lab.group_at(view.group);
     match view.focus {
-        // The console only gets here while it isn't on the screen.
         Panel::Cluster | Panel::Console => select_node(lab, view, by),
         Panel::Trace => crate::panels::trace::step(model, view, by),
         Panel::Journal => {
@@ -482,8 +490,11 @@ pub(crate) fn close_zoom_or_reset_focus(lab: &Lab, view: &mut View) {
     } else if view.journal.is_some() {
         view.journal = None;
     } else if view.has_open_console() || view.focus != Panel::Cluster {
-        view.shell.shown = None;
-        view.sql.node = None;
+        if view.shows_statements {
+            view.wants_statements = Some(false);
+        } else {
+            view.terminals.hide();
+        }
         view.focus_on(Panel::Cluster);
     } else {
         view.node = None;

@@ -144,7 +144,8 @@ impl KeyBinding {
 
     /// Whether it would show what a task hides.
     pub(crate) fn needs_hidden_panels(&self, model: Model, view: &View) -> bool {
-        const ALLOWED: [&str; 17] = [
+        const ALLOWED: [&str; 18] = [
+            "psql",
             "shell",
             "why",
             "next",
@@ -166,7 +167,7 @@ impl KeyBinding {
         view.hides_panels(model) && !ALLOWED.contains(&self.label)
     }
 
-    /// Its position in the hint line now: what helps at this moment comes first, and what would make it worse isn't
+    /// Its position in a lesson's key line now: what helps at this moment comes first, and what would make it worse isn't
     /// offered.
     pub fn hint_position(&self, model: Model, view: &View) -> u8 {
         const FIRST: u8 = 2;
@@ -182,11 +183,8 @@ impl KeyBinding {
 
         match self.hint {
             0 if has('c') && model.has_blocked_commits() => FIRST,
-            0 if has('G') && model.shared.script.is_none() => FIRST,
-            // A sandbox only offers it as a next step, which says what it discards.
-            0 if has('j') && is_failed_primary() && model.shared.script.is_some() => FIRST,
+            0 if has('j') && is_failed_primary() => FIRST,
             _ if has('B') && model.lab_faults().is_empty() => 0,
-            _ if has('B') && model.shared.script.is_none() => FIRST + 1,
             _ if has('o') && is_failed_primary() => 0,
             hint => hint,
         }

@@ -1,6 +1,8 @@
 //! Instructions for issuing a command: which node to select, which key to press, and what to type instead.
 
-use replab_model::cluster::command::{Command, LinkCommand};
+use replab_model::cluster::command::{Command, LinkCommand, Sql};
+use replab_model::lessons::script::{Script, Step};
+use replab_model::vocabulary::sql::{as_typed_in_psql, on_one_line};
 use replab_model::{Model, NodeName};
 
 use crate::input::bindings::TABLE;
@@ -11,11 +13,12 @@ use crate::view::View;
 /// Describes how to issue a command, with keys and typed text between backticks: "select s1 with the arrow keys and
 /// press `k`, or type `:kill s1`".
 pub(crate) fn instructions_for(command: &Command, model: Model, view: &View) -> String {
-    if let Some(sql) = command.sql() {
-        let run = format!("run `{}` (`\u{2191}` fills it in)", sql.text);
-        let key = binding_by_label("SQL").map_or(Key::Other, |row| row.keys[0]);
+    if let Some(sql) = sql_for_psql(command) {
+        let run = format!("run `{}`", typed_in_psql(sql, model));
+        // The key goes to the step's node, unless the user has selected another.
         let selected = view.selected_node(model).map(|node| &node.name);
-        return describe_key_press(selected, Some(&sql.node), key, &run);
+        let node = view.is_node_chosen.then_some(&sql.node);
+        return describe_key_press(selected, node, Key::Char('i'), &run);
     }
 
     let typed = format!("type `:{command}`");
@@ -23,6 +26,11 @@ pub(crate) fn instructions_for(command: &Command, model: Model, view: &View) -> 
         Some(press) => format!("{press}, or {typed}"),
         None => typed,
     }
+}
+
+/// The command's SQL, unless that has to run in one of the lesson's sessions.
+pub(crate) fn sql_for_psql(command: &Command) -> Option<&Sql> {
+    command.sql().filter(|sql| sql.session.is_none())
 }
 
 /// Describes the key that issues a command at once, with the node that must be selected first; else the key that opens
@@ -58,8 +66,8 @@ fn key_instruction_for(command: &Command, model: Model, view: &View) -> Option<S
 
 /// The row of the key that issues a command, at once or through a window.
 pub(crate) fn binding_for_command(command: &Command, model: Model, view: &View) -> Option<&'static KeyBinding> {
-    if command.sql().is_some() {
-        return binding_by_label("SQL");
+    if sql_for_psql(command).is_some() {
+        return binding_by_label("psql");
     }
     action_binding_for(command, model, view)
         .map(|(row, _)| row)
@@ -125,4 +133,19 @@ fn describe_key_press(selected: Option<&NodeName>, node: Option<&NodeName>, key:
 /// The row of the table with this label.
 pub(crate) fn binding_by_label(label: &str) -> Option<&'static KeyBinding> {
     TABLE.iter().find(|row| row.label == label)
+}
+
+/// What to type in psql for a lesson's SQL. The `sql` command runs several statements as one transaction. Unless the
+/// step tests their effect, they must also arrive as one query, so that the lesson recognises them.
+pub(crate) fn typed_in_psql(sql: &Sql, model: Model) -> String {
+    let as_one_query = as_typed_in_psql(&sql.text);
+    let statements = on_one_line(&sql.text);
+    let step = model.shared.script.as_ref().and_then(Script::current_step);
+    if as_one_query == format!("{statements};") || !step.is_some_and(Step::has_target_state) {
+        as_one_query
+    } else if statements.to_uppercase().starts_with("BEGIN") {
+        format!("{statements};")
+    } else {
+        format!("BEGIN; {statements}; COMMIT;")
+    }
 }

@@ -1,5 +1,7 @@
 //! The keys of a lesson's current step, for the last line of the screen.
 
+use std::collections::HashSet;
+
 use replab_model::Model;
 use replab_model::lessons::script::{Script, Step};
 use replab_scenario::recipes::related_recipes;
@@ -64,6 +66,7 @@ pub(crate) fn lesson_keys(script: &Script, model: Model, view: &View) -> Vec<(Ke
     }
 
     add(Key::Char('$'), "shell");
+    add(Key::Char('i'), "psql");
     if view.hides_panels(model) {
         if script.has_open_task() {
             add(Key::Char('Y'), "panels (counts as a hint)");
@@ -75,7 +78,8 @@ pub(crate) fn lesson_keys(script: &Script, model: Model, view: &View) -> Vec<(Ke
         add(Key::Backspace, "reread");
     }
 
-    keys.dedup_by_key(|(key, _)| *key);
+    let mut seen = HashSet::new();
+    keys.retain(|(key, _)| seen.insert(*key));
     keys
 }
 

@@ -8,7 +8,7 @@ use crate::view::View;
 
 /// The parts of the goal, each with whether it is reached. Empty if the learner has no goal now.
 pub(super) fn parts(script: &Script, model: Model, view: &View) -> Vec<(bool, String)> {
-    let has_begun = script.learner_acted || script.learner.shells > 0 || view.focused_shell().is_some();
+    let has_begun = script.learner_acted || script.learner.shells > 0 || view.focused_terminal().is_some();
     let awaits_effect = script.current_step().is_some_and(Step::has_target_state)
         && matches!(script.progress, StepProgress::Watching { .. })
         && script.goal.is_learners_attempt;
@@ -24,8 +24,8 @@ pub(super) fn parts(script: &Script, model: Model, view: &View) -> Vec<(bool, St
         && script.describe_failed_start(model).is_none()
         && let Some(side_effect) = script.side_effect(model)
     {
-        let leave = if view.focused_shell().is_some() {
-            "Ctrl-], then "
+        let leave = if view.focused_terminal().is_some() {
+            "Esc, then "
         } else {
             ""
         };
@@ -46,7 +46,7 @@ pub(super) fn parts(script: &Script, model: Model, view: &View) -> Vec<(bool, St
 
     if is_in_turn {
         // The instructions for a key say enough.
-        if view.focused_shell().is_none() || script.lines_to_type(model).is_empty() {
+        if view.focused_terminal().is_none() || script.lines_to_type(model).is_empty() {
             return Vec::new();
         }
         if let Some(by_hand) = script.turn_by_hand(model) {

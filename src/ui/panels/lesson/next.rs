@@ -11,7 +11,7 @@ use crate::class::presenter::PresenterStep;
 use crate::input::bindings::binding::KeyCategory;
 use crate::input::bindings::instructions::binding_by_label;
 use crate::panels::lesson::turn;
-use crate::panels::shell::ExpectedKey;
+use crate::panels::terminal::ExpectedKey;
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::{Medium, View};
@@ -40,7 +40,7 @@ pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, vie
         return vec![progress_line(script, model, width, view)];
     }
 
-    if ExpectedKey::of(script, model) != ExpectedKey::None
+    if ExpectedKey::of(script, model).is_typed()
         && let Some(key) = view.key_back_to_lesson(model)
     {
         return vec![prompt_line(key, " returns to the lesson", "", theme)];

@@ -47,8 +47,8 @@ fn describe_failure(failure: &TestFailure, view: &View) -> String {
         return failure.text.clone();
     }
 
-    let keys = if view.focused_shell().is_some() {
-        "F12 and then ["
+    let keys = if view.focused_terminal().is_some() {
+        "Esc and then ["
     } else {
         "["
     };

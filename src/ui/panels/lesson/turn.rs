@@ -6,9 +6,9 @@ use replab_model::commands::admit::check_admission;
 use replab_model::lessons::script::{Script, Step};
 use replab_model::{Model, NodeName};
 
-use crate::input::bindings::instructions::instructions_for;
+use crate::input::bindings::instructions::{instructions_for, sql_for_psql, typed_in_psql};
 use crate::panels::lesson::next::badged_lines;
-use crate::panels::shell::NEXT_SHELL_KEY;
+use crate::panels::terminal::{NEXT_NODE_KEY, Program};
 use crate::text::{command_lines, prose};
 use crate::view::View;
 use crate::widgets;
@@ -32,8 +32,8 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
         .side_effect(model)
         .is_some_and(|effect| effect.has_changed_history)
     {
-        let keys = if view.focused_shell().is_some() {
-            "After `Ctrl-]` or `F12`, `Y` shows a fix and `[` starts over"
+        let keys = if view.focused_terminal().is_some() {
+            "After `Esc`, `Y` shows a fix and `[` starts over"
         } else {
             "`Y` shows a fix, and `[` starts over"
         };
@@ -50,10 +50,17 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
         return Vec::new();
     };
 
-    // The `:` prompt and the SQL console don't take a shell's commands.
-    let asks_for_shell = script.asks_for_real_commands(model) && !view.is_typing() && turn.refusal(wanted).is_none();
+    // The `:` prompt doesn't take a shell's commands.
+    let asks_for_shell =
+        script.asks_for_real_commands(model) && view.prompt().is_none() && turn.refusal(wanted).is_none();
     match script.turn_by_hand(model) {
-        Some(by_hand) if view.focused_shell().is_some() || asks_for_shell => turn.real_commands(by_hand.lines),
+        Some(by_hand) if view.focused_program(Program::Psql).is_some() && !by_hand.statements.is_empty() => {
+            let typed = by_hand.statements.join("; ") + ";";
+            turn.run_in_psql(&by_hand.lines[0].node, &typed)
+        }
+        Some(by_hand) if view.focused_program(Program::Shell).is_some() || asks_for_shell => {
+            turn.real_commands(by_hand.lines)
+        }
         _ => turn.lab_command(wanted),
     }
 }
@@ -83,41 +90,34 @@ impl Turn<'_> {
 
     fn lab_command(&self, wanted: &Command) -> Vec<Line<'static>> {
         let how = instructions_for(wanted, self.model, self.view);
-        if let Some(shell) = self.view.focused_shell() {
-            // A step that tests its effect accepts psql, too.
-            if let Some(sql) = wanted.sql()
-                && sql.session.is_none()
-                && self.script.current_step().is_some_and(Step::has_target_state)
-            {
-                let other_shell = if shell.node == sql.node {
-                    String::new()
-                } else {
-                    format!(" (`{NEXT_SHELL_KEY}` goes to the next shell)")
-                };
-                return self.instruction(&format!(
-                    "run this in psql on {}{other_shell}: `{}`",
-                    sql.node, sql.text
-                ));
-            }
-            return self.instruction(&format!("leave the shell with `Ctrl-]`, then {how}"));
+        if let Some(terminal) = self.view.focused_terminal() {
+            // The lab doesn't see a shell's statements, so there the step has to test their effect.
+            let is_seen =
+                terminal.program == Program::Psql || self.script.current_step().is_some_and(Step::has_target_state);
+            return match sql_for_psql(wanted) {
+                Some(sql) if is_seen => self.run_in_psql(&sql.node, &typed_in_psql(sql, self.model)),
+                _ => self.instruction(&format!("press `Esc` for the lab's keys, then {how}")),
+            };
         }
-
-        if let Some(node) = self.view.sql.node.as_ref().filter(|_| self.view.has_sql_keys()) {
-            return self.instruction(&match wanted.sql() {
-                Some(sql) if sql.node == *node => format!("run `{}` (`↑` fills it in)", sql.text),
-                Some(sql) => format!(
-                    "go to {} with `Tab`, and run `{}` (`↑` fills it in)",
-                    sql.node, sql.text
-                ),
-                None => format!("leave the console with `Esc`, then {how}"),
-            });
-        }
-        if self.view.prompt().is_some() && wanted.sql().is_none() {
+        if self.view.prompt().is_some() && sql_for_psql(wanted).is_none() {
             return self.instruction(&format!("type `{wanted}` (`Tab` fills it in)"));
         }
 
         let how = self.refusal(wanted).unwrap_or(how);
-        self.instruction(&format!("{how}{}", self.alternative()))
+        // A statement's semicolon ends the sentence.
+        let sentences = format!("{how}{}", self.alternative());
+        self.instruction(&sentences.replace(";`. ", ";` "))
+    }
+
+    /// The instruction for a learner who is in a terminal.
+    fn run_in_psql(&self, node: &NodeName, typed: &str) -> Vec<Line<'static>> {
+        let terminal = self.view.focused_terminal();
+        let other_node = if terminal.is_some_and(|terminal| terminal.node == *node) {
+            String::new()
+        } else {
+            format!(" (`{NEXT_NODE_KEY}` goes to the next node)")
+        };
+        self.instruction(&format!("run this in psql on {node}{other_node}: `{typed}`"))
     }
 
     /// Why the command isn't possible after what the learner has done instead.
@@ -131,13 +131,22 @@ impl Turn<'_> {
     fn real_commands(&self, commands: Vec<ShellLine>) -> Vec<Line<'static>> {
         let commands: Vec<Command> = commands.into_iter().map(Command::from).collect();
         let lines = self.typed_commands(&commands);
-        if self.view.focused_shell().is_some() || lines.len() <= 1 + COMMAND_LINES_MAX {
+        if self.view.focused_program(Program::Shell).is_some() || lines.len() <= 1 + COMMAND_LINES_MAX {
             return lines;
         }
+        let key = self.key_for_shell();
         self.instruction(&format!(
-            "press `$` for a shell, which shows what to type{}",
+            "press {key} for a shell, which shows what to type{}",
             self.alternative()
         ))
+    }
+
+    fn key_for_shell(&self) -> &'static str {
+        if self.view.focused_terminal().is_some() {
+            "`Esc` and `$`"
+        } else {
+            "`$`"
+        }
     }
 
     /// The commands, each after the prompt at which it is typed: a node's shell, or the lab's `:`.
@@ -160,21 +169,27 @@ impl Turn<'_> {
     }
 
     fn where_to_type(&self, nodes: &[NodeName]) -> String {
-        match (self.view.focused_shell(), nodes.first()) {
-            (None, None) => format!("type this{}", self.alternative()),
-            (None, Some(node)) => format!("press `$` for the shell on {node}, and type{}", self.alternative()),
-            (Some(_), None) => "leave the shell with `Ctrl-]`, then type this".to_owned(),
+        match (self.view.focused_program(Program::Shell), nodes.first()) {
+            (_, None) if self.view.focused_terminal().is_some() => {
+                "press `Esc` for the lab's keys, then type this".to_owned()
+            }
+            (_, None) => format!("type this{}", self.alternative()),
+            (None, Some(node)) => format!(
+                "press {} for the shell on {node}, and type{}",
+                self.key_for_shell(),
+                self.alternative()
+            ),
             (Some(shell), Some(node)) if !nodes.contains(&shell.node) => {
                 format!(
-                    "this is {}'s shell: press `{NEXT_SHELL_KEY}` for the one on {node}, and type",
+                    "this is {}'s shell: press `{NEXT_NODE_KEY}` for the one on {node}, and type",
                     shell.node
                 )
             }
-            (Some(shell), Some(_)) if shell.is_in_psql() => {
+            (Some(shell), Some(_)) if shell.emulator.is_in_psql() => {
                 r"you are in psql: leave it with `\q`, then type this".to_owned()
             }
             (Some(_), Some(_)) if nodes.len() > 1 => {
-                format!("type each line on the node in its prompt; `{NEXT_SHELL_KEY}` switches shells")
+                format!("type each line on the node in its prompt; `{NEXT_NODE_KEY}` switches shells")
             }
             (Some(_), Some(_)) => "type this in the shell".to_owned(),
         }

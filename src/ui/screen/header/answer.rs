@@ -46,7 +46,7 @@ impl Answer {
             return None;
         }
 
-        let entry = latest_news(situation, model)?;
+        let entry = latest_news(situation, model, view)?;
         let mut text = without_answer(model, entry.sentences());
         if matches!(&entry.kind, EntryKind::Command(command) if command.is_burst()) {
             let acked = model.writer.unfinished_burst.map_or(0, |burst| burst.acked);
@@ -85,7 +85,7 @@ fn first_entry_for_text(script: &Script) -> Option<usize> {
 }
 
 /// The newest entry that says more than the rest of the screen, unless a command or a failure has come after it.
-fn latest_news<'a>(situation: &Situation, model: Model<'a>) -> Option<&'a JournalEntry> {
+fn latest_news<'a>(situation: &Situation, model: Model<'a>, view: &View) -> Option<&'a JournalEntry> {
     let script = model.shared.script.as_ref();
     let is_current = |(_, entry): &(usize, &JournalEntry)| script.is_some() || is_recent(entry, model);
     for (number, entry) in entries_to_show(model).take_while(is_current) {
@@ -94,7 +94,8 @@ fn latest_news<'a>(situation: &Situation, model: Model<'a>) -> Option<&'a Journa
             continue;
         }
         let is_planned = script.is_some_and(|script| is_planned(number, entry, script, model));
-        if !is_planned && !is_drawn(entry, situation, model) {
+        let is_in_console = view.has_open_console() && is_about_psql(entry, model);
+        if !is_planned && !is_in_console && !is_drawn(entry, situation, model) {
             return Some(entry);
         }
         let is_new_finding = matches!(entry.kind, EntryKind::Finding(..)) && entry.tone != Tone::Good;
@@ -182,6 +183,17 @@ fn is_drawn(entry: &JournalEntry, situation: &Situation, model: Model) -> bool {
                 | EntryKind::WriterTarget
         ),
     }
+}
+
+/// Whether the entry reports a statement that was typed in psql, or its result.
+fn is_about_psql(entry: &JournalEntry, model: Model) -> bool {
+    let sql = entry.kind.commands().first().and_then(Command::sql);
+    let last = model
+        .shared
+        .statements
+        .iter()
+        .rfind(|statement| sql == Some(&statement.sql));
+    last.is_some_and(|statement| statement.psql.is_some())
 }
 
 /// Who gave the command that an entry is about. The entry with its result is always the lab's.

@@ -291,7 +291,7 @@ fn describe_commit_wait(model: Model) -> Option<String> {
     let server = model.write_target_name()?;
     let required = model.required_standbys();
     let awaited = required.describe();
-    Some(match model.writer.plan.level {
+    Some(match model.writer.level() {
         CommitLevel::Off => format!("Commits return before they are on {server}'s disk."),
         level if awaited.is_empty() || !level.waits_for_standbys() => match model.group_name {
             Some(_) => format!("Commits on {server} don't wait for any other server."),

@@ -86,9 +86,10 @@ fn unusual_settings(model: Model, view: &View) -> Vec<Span<'static>> {
         return notes;
     }
 
-    let level = model.writer.plan.level;
-    if level != CommitLevel::On && model.shared.script.is_none() {
-        notes.push(span!(theme.strong; "commit {level}"));
+    let writer = &model.writer;
+    let is_usual = writer.level() == CommitLevel::On && writer.default_level.level == CommitLevel::On;
+    if !is_usual && model.shared.script.is_none() {
+        notes.push(span!(theme.strong; "commit {}", writer.describe_level()));
     }
     // Without the heartbeat PostgreSQL's own delays show: the screen must say so.
     if !model.heartbeat {

@@ -1,25 +1,29 @@
 //! The screen with the console: the servers' rows, the lesson's text, and below them the console.
 
 use ratatui::layout::Rect;
+use replab_model::lessons::script::Script;
 
-use crate::panels::lesson;
 use crate::panels::topology::wal_bars;
+use crate::panels::{lesson, transcript};
 use crate::screen::layout::lesson::panels_of;
 use crate::screen::layout::{DIAGRAM, PaneAllocator, split_columns, split_rows};
 use crate::screen::summary;
 use crate::view::Panel;
 
-/// Lines of the console with its title.
-const USUAL_HEIGHT: u16 = 7;
-/// The same when the lesson's text needs the other lines.
+/// Lines of the console with its title, while the user works on a task in it.
+const TASK_HEIGHT: u16 = 11;
+/// The same for a few commands.
 const SQUEEZED_HEIGHT: u16 = 5;
-/// The same while it doesn't have the keys, or when the servers' rows need the other lines.
-const LOW_HEIGHT: u16 = 3;
 /// Its title and its prompt.
 const MIN_HEIGHT: u16 = 2;
+/// Once it has this many, the servers and the text get the lines that they can do without.
+const AMPLE_HEIGHT: u16 = 16;
 
 /// The lines between the header and the key line at 80x24.
 const SMALLEST_FULL_BODY: u16 = 20;
+
+/// Columns that a panel and the servers need side by side.
+const MIN_WIDTH_FOR_PANEL: u16 = 78;
 
 /// Lines of a small table with its frame.
 pub(super) const TABLE_HEIGHT: u16 = 7;
@@ -28,21 +32,80 @@ pub(super) const TABLE_HEIGHT: u16 = 7;
 pub(super) const COMMAND_WIDTH: u16 = 80;
 
 impl PaneAllocator<'_> {
-    /// A console that isn't in use is hidden in favour of a recipe, of what the lab has typed, or of a panel
-    /// that the text points at.
+    /// A terminal that isn't in use only gets the lines that the lesson can spare. Without any, it is hidden until the user
+    /// types.
     pub(super) fn shows_console(&self, body: Rect) -> bool {
-        if self.view.prompt().is_some() {
+        if self.is_console_in_use() {
             return true;
         }
         if !self.view.has_open_console() {
             return false;
         }
-        if !self.view.has_lesson(self.model) || self.view.is_console_in_use(self.model) {
+        if !self.view.has_lesson(self.model) {
             return true;
         }
-        let needs_rows = self.pointed_panel().is_some() || self.is_about_bars();
-        let has_width_for_both = body.width >= 2 * COMMAND_WIDTH;
-        !self.shows_recipe() && !self.shows_transcript() && (has_width_for_both || !needs_rows)
+        if body.width >= 2 * COMMAND_WIDTH {
+            return !self.shows_recipe() && !self.shows_transcript();
+        }
+        self.with_status_row(body).height >= self.needed_above_console(body) + MIN_HEIGHT
+    }
+
+    fn is_console_in_use(&self) -> bool {
+        self.view.prompt().is_some() || self.view.is_terminal_in_use(self.model)
+    }
+
+    /// Whether it is in use, or has output that belongs to the current text.
+    fn is_console_wanted(&self) -> bool {
+        self.is_console_in_use() || self.view.terminals.is_used_since_text || self.view.shows_statements
+    }
+
+    /// The lines that the lesson needs to show all that its text is about.
+    fn needed_above_console(&self, body: Rect) -> u16 {
+        let picture = match self.pointed_panel() {
+            Some(panel) if body.width >= MIN_WIDTH_FOR_PANEL => self.height_with_panel(panel),
+            Some(_) => body.height,
+            None => self.height_of_rows(body),
+        };
+        picture + self.height_of_text(body) + self.height_of_transcript(body)
+    }
+
+    fn height_of_rows(&self, body: Rect) -> u16 {
+        let least = wal_bars::least_height(self.lab);
+        if self.is_about_bars() && !self.is_console_wanted() {
+            wal_bars::needed_height(self.lab, body.height / 2, body.height / 2).max(least)
+        } else {
+            least
+        }
+    }
+
+    /// A table can stand beside the rows, but a diagram needs the whole width. The lesson's title may lie on the panel's
+    /// lower border.
+    fn height_with_panel(&self, panel: Panel) -> u16 {
+        let rows = wal_bars::least_height(self.lab);
+        if panel.is_diagram() || panel == Panel::Compared {
+            DIAGRAM.1 + rows - 1
+        } else if self.is_console_in_use() {
+            TABLE_HEIGHT.max(rows) - 1
+        } else {
+            (TABLE_HEIGHT + 1).max(rows)
+        }
+    }
+
+    fn height_of_text(&self, body: Rect) -> u16 {
+        if self.shows_recipe() && !self.is_console_in_use() {
+            lesson::needed_height(body, self.model, self.view)
+        } else {
+            lesson::essential_height(body, self.model, self.view)
+        }
+    }
+
+    /// What the lab has typed gives way once the user types.
+    fn height_of_transcript(&self, body: Rect) -> u16 {
+        if !self.shows_transcript() || self.is_console_in_use() {
+            return 0;
+        }
+        let (essential, _) = transcript::heights(body.width, self.model, &self.view.theme);
+        essential
     }
 
     pub(super) fn pointed_panel(&self) -> Option<Panel> {
@@ -57,11 +120,18 @@ impl PaneAllocator<'_> {
 
         // The `:` prompt alone only takes the place of a sandbox's lower panel, so that the picture doesn't move.
         let is_lasting = has_lesson || self.view.has_open_console();
-        let has_panel = is_lasting && body.width >= 78 && self.needs_panel_beside_cluster();
+        let has_panel = is_lasting && body.width >= MIN_WIDTH_FOR_PANEL && self.needs_panel_beside_cluster();
         let height = if has_panel {
             (body.height * 40 / 100).max(wal_bars::least_height(self.lab))
         } else {
-            self.cluster_height(body.height.saturating_sub(summary::needed_height(self.model)))
+            let shared_height = body.height.saturating_sub(summary::needed_height(self.model));
+            let usual = self.cluster_height(shared_height);
+            let comfortable = shared_height.saturating_sub(AMPLE_HEIGHT);
+            if is_lasting {
+                wal_bars::needed_height(self.lab, comfortable, usual)
+            } else {
+                usual
+            }
         };
 
         let (upper, rest) = split_rows(body, height);
@@ -83,85 +153,79 @@ impl PaneAllocator<'_> {
         }
 
         self.place_panel(Panel::Console, console);
-        self.terminal_rows = console.height.saturating_sub(1);
     }
 
-    /// Puts the cluster, the text and the console one below the other. Lines go first to the text, the servers' rows and
-    /// the prompt, then to a few more lines of the console, then to the panel that the text points at.
+    /// Puts the picture, the text and the console one below the other. The console gets every line that the others don't
+    /// need.
     fn stack_lesson_and_console(&mut self, body: Rect) {
-        let is_tight = body.height < 28;
-        let most = body.height / if is_tight { 5 } else { 4 };
-        let rows = wal_bars::least_height(self.lab);
-        let cluster = wal_bars::needed_height(self.lab, most, most).max(rows);
+        let is_working =
+            self.is_console_in_use() && self.model.shared.script.as_ref().is_some_and(Script::has_open_task);
+        let wanted = match self.view.prompt() {
+            None if is_working => TASK_HEIGHT,
+            _ if self.is_console_in_use() => SQUEEZED_HEIGHT,
+            _ => MIN_HEIGHT,
+        };
+        let text = self.height_of_text(body);
+        let typed = self.height_of_transcript(body);
 
-        // The terminal's size doesn't depend on the text, so that its programs rarely redraw.
-        let below = body.height.saturating_sub(cluster);
-        let percent = if is_tight { 42 } else { 50 };
-        let usual = (below * percent / 100).max(USUAL_HEIGHT.min(below / 2));
-        self.terminal_rows = usual.saturating_sub(1);
-
-        let essential = lesson::essential_height(body, self.model, self.view);
+        // The status's second row is the first to go.
         let mut body = body;
-        if body.height < rows + essential + LOW_HEIGHT {
+        if body.height < self.needed_above_console(body) + wanted {
             body = self.with_status_row(body);
             self.status.height = self.status.height.min(body.y - self.status.y);
         }
 
-        let is_full_screen = self
-            .view
-            .focused_shell()
-            .is_some_and(|shell| shell.terminal().alternate_screen());
-        let least = if is_full_screen {
-            usual
-        } else {
-            let wanted = if self.view.is_typing() {
-                SQUEEZED_HEIGHT
-            } else {
-                LOW_HEIGHT
-            };
-            // Lessons are written for 80x24. On a smaller screen, their text has to scroll anyway.
-            let is_small = body.width < COMMAND_WIDTH || body.height < SMALLEST_FULL_BODY;
-            let spare = body.height.saturating_sub(if is_small { 0 } else { rows + essential });
-            wanted.min(usual).min(spare).max(MIN_HEIGHT)
-        };
+        // Lessons are written for 80x24. On a smaller screen, their text has to scroll anyway.
+        let is_small = body.width < COMMAND_WIDTH || body.height < SMALLEST_FULL_BODY;
+        let reserved = if is_small { 0 } else { self.height_of_rows(body) + text };
+        let least = wanted
+            .min(SQUEEZED_HEIGHT)
+            .min(body.height.saturating_sub(reserved))
+            .max(MIN_HEIGHT);
 
-        let rest = self.place_above_text(body, body.height.saturating_sub(essential + least), cluster);
-        let wanted = if self.view.is_typing() {
-            essential
-        } else {
-            lesson::needed_height(rest, self.model, self.view)
-        };
-        let height = rest.height.saturating_sub(wanted).clamp(least.min(usual), usual);
-        let (text, console) = split_rows(rest, rest.height.saturating_sub(height));
+        let spare = body.height.saturating_sub(text + typed);
+        let rest = self.place_above_text(body, spare.saturating_sub(least), spare.saturating_sub(wanted));
+        let whole_text = lesson::needed_height(rest, self.model, self.view);
+        let for_console = if self.is_console_wanted() { AMPLE_HEIGHT } else { least };
+        let text = whole_text
+            .min(rest.height.saturating_sub(typed + for_console))
+            .max(text);
+        let (text, rest) = split_rows(rest, text.min(rest.height.saturating_sub(typed + least)));
+        let (typed, console) = split_rows(rest, typed);
+
         self.place_panel(Panel::Lesson, text);
+        if !typed.is_empty() {
+            self.place_panel(Panel::Transcript, typed);
+        }
         self.place_panel(Panel::Console, console);
     }
 
-    /// Places the cluster in at most `spare` lines, with the panel that the text points at if that fits too. Returns the
-    /// rest of the body.
-    fn place_above_text(&mut self, body: Rect, spare: u16, cluster: u16) -> Rect {
-        let rows = wal_bars::least_height(self.lab);
-        // A table can stand beside the rows, but a diagram needs the whole width.
-        let needed = |panel: Panel| {
-            if panel.is_diagram() {
-                DIAGRAM.1 + rows
+    /// Places the servers' rows in at most `spare` lines, or with the panel that the text points at if both fit into
+    /// `spare_for_panel`. Returns the rest of the body.
+    fn place_above_text(&mut self, body: Rect, spare: u16, spare_for_panel: u16) -> Rect {
+        let rows = self.height_of_rows(body);
+        // The lines that the console doesn't need.
+        let ample = (spare + MIN_HEIGHT).saturating_sub(AMPLE_HEIGHT + SQUEEZED_HEIGHT);
+        let fits =
+            |panel: &Panel| self.height_with_panel(*panel) <= spare_for_panel && body.width >= MIN_WIDTH_FOR_PANEL;
+
+        if let Some(panel) = self.pointed_panel().filter(fits) {
+            let needed = self.height_with_panel(panel);
+            let comfortable = if self.is_console_in_use() {
+                ample
             } else {
-                TABLE_HEIGHT.max(rows)
-            }
-        };
-        match self.pointed_panel().map(needed) {
-            // The lesson's title may lie on the panel's lower border.
-            Some(lines) if lines <= spare + 1 && body.width >= 78 => {
-                let (upper, rest) = split_rows(body, (lines + 1 + cluster).min(spare));
-                self.lesson_title_y = Some(rest.y);
-                self.lay_out_cluster_and_panel(upper);
-                rest
-            }
-            _ => {
-                let (upper, rest) = split_rows(body, if rows > spare { 1 } else { cluster.min(spare) });
-                self.place_panel(Panel::Cluster, upper);
-                rest
-            }
+                spare_for_panel
+            };
+            let (upper, rest) = split_rows(body, comfortable.clamp(needed, needed + rows + 2));
+            self.lesson_title_y = Some(rest.y);
+            self.lay_out_cluster_and_panel(upper);
+            return rest;
         }
+
+        let comfortable = ample.min(body.height / 4);
+        let height = wal_bars::needed_height(self.lab, comfortable, comfortable).max(rows);
+        let (upper, rest) = split_rows(body, if rows > spare { 1 } else { height.min(spare) });
+        self.place_panel(Panel::Cluster, upper);
+        rest
     }
 }

@@ -97,7 +97,7 @@ impl ServerMarks {
                 },
             },
             stream: status.map(|_| tree.upstream_stream_state(branch)),
-            is_waited_for: is_awaited || (is_synchronous && model.writer.plan.level.waits_for_standbys()),
+            is_waited_for: is_awaited || (is_synchronous && model.writer.level().waits_for_standbys()),
             is_awaited,
         }
     }

@@ -50,7 +50,7 @@ pub(super) fn render(buf: &mut Buffer, rows: &[Row], tree: &NodeTree, theme: &Th
     let model = tree.model;
     let source = model.write_target_name();
     let rule = model.write_target_rule().unwrap_or_default();
-    let is_rule_in_use = model.writer.plan.level.waits_for_standbys() || rows.iter().any(|row| row.marks.is_awaited);
+    let is_rule_in_use = model.writer.level().waits_for_standbys() || rows.iter().any(|row| row.marks.is_awaited);
     let weight = match rule {
         _ if !is_rule_in_use => Weight::Thin,
         SyncRule::Off => Weight::Thin,

@@ -1,9 +1,9 @@
-//! What input means while a shell has the keys: nearly all of it is encoded again as a terminal of type [`TERM`] sends
+//! What input means while a terminal in the pane has the keys: nearly all of it is encoded again as a terminal of type [`TERM`] sends
 //! it.
 
 use crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use replab_ui::input::keys::Key;
-use replab_ui::panels::shell::{ExpectedKey, ShellScreen};
+use replab_ui::panels::terminal::{ExpectedKey, Terminal, Terminals};
 
 use crate::app::terminal::inputs::InputEvent;
 
@@ -12,8 +12,8 @@ pub(super) const TERM: &str = "screen-256color";
 
 /// The meaning of an input in the pane.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum ShellInput {
-    /// Bytes for the shell.
+pub(super) enum PaneInput {
+    /// Bytes for the program.
     Send(Vec<u8>),
     /// Give the keys back to the lab.
     Leave,
@@ -23,66 +23,77 @@ pub(super) enum ShellInput {
     ScrollBack(isize),
     /// Scroll the lesson's text down by so many lines; negative is up.
     ScrollLesson(isize),
-    /// Press this key of the lab, and stay in the shell.
+    /// Press this key of the lab, and stay in the terminal.
     LabKey(Key),
 }
 
 /// None for the mouse and for resizing, which the lab handles.
-pub(super) fn interpret(input: &InputEvent, shell: &ShellScreen, expected: ExpectedKey) -> Option<ShellInput> {
-    let terminal = shell.terminal();
+pub(super) fn interpret(input: &InputEvent, terminal: &Terminal, terminals: &Terminals) -> Option<PaneInput> {
+    let screen = terminal.emulator.screen();
     let as_typed = |text: &str| text.replace("\r\n", "\r").replace('\n', "\r");
     let text = match input {
         // An escape in the text could end the paste early, and the rest would run.
-        InputEvent::Event(Event::Paste(text)) if terminal.bracketed_paste() => {
+        InputEvent::Event(Event::Paste(text)) if screen.bracketed_paste() => {
             format!("\x1b[200~{}\x1b[201~", as_typed(text).replace('\x1b', ""))
         }
         InputEvent::Burst(text) | InputEvent::AfterEscape(text) | InputEvent::Event(Event::Paste(text)) => {
             as_typed(text)
         }
         InputEvent::Event(Event::Key(key)) if key.kind != KeyEventKind::Release => {
+            if let Some(lab_key) = lesson_key(key, terminal, terminals) {
+                return Some(PaneInput::LabKey(lab_key));
+            }
             if let Some(pane_input) = pane_key(key, terminal) {
                 return Some(pane_input);
             }
-            if let Some(lab_key) = lesson_key(key, shell, expected) {
-                return Some(ShellInput::LabKey(lab_key));
-            }
-            encode_key(key, terminal.application_cursor())
+            encode_key(key, screen.application_cursor())
         }
         InputEvent::Event(_) => return None,
     };
-    Some(ShellInput::Send(text.into_bytes()))
+    Some(PaneInput::Send(text.into_bytes()))
 }
 
-/// The pane's own keys. A full-screen program gets those that scroll by pages.
-fn pane_key(key: &KeyEvent, terminal: &vt100::Screen) -> Option<ShellInput> {
+fn runs_full_screen_program(terminal: &Terminal) -> bool {
+    terminal.emulator.is_full_screen() && !terminal.has_ended()
+}
+
+/// The pane's own keys. A full-screen program gets all but the first few.
+fn pane_key(key: &KeyEvent, terminal: &Terminal) -> Option<PaneInput> {
     Some(match key.code {
         // Terminals send the same byte for Ctrl-] and Ctrl-5, and crossterm reports the latter.
-        KeyCode::Char(']' | '5') if key.modifiers.contains(KeyModifiers::CONTROL) => ShellInput::Leave,
-        KeyCode::F(12) => ShellInput::Leave,
-        KeyCode::F(9) => ShellInput::Zoom,
-        KeyCode::Up if key.modifiers == KeyModifiers::SHIFT => ShellInput::ScrollLesson(-1),
-        KeyCode::Down if key.modifiers == KeyModifiers::SHIFT => ShellInput::ScrollLesson(1),
-        KeyCode::PageUp if !terminal.alternate_screen() => ShellInput::ScrollBack(1),
-        KeyCode::PageDown if !terminal.alternate_screen() => ShellInput::ScrollBack(-1),
+        KeyCode::Char(']' | '5') if key.modifiers.contains(KeyModifiers::CONTROL) => PaneInput::Leave,
+        KeyCode::F(12) => PaneInput::Leave,
+        KeyCode::F(9) => PaneInput::Zoom,
+        KeyCode::Up if key.modifiers == KeyModifiers::SHIFT => PaneInput::ScrollLesson(-1),
+        KeyCode::Down if key.modifiers == KeyModifiers::SHIFT => PaneInput::ScrollLesson(1),
+        _ if runs_full_screen_program(terminal) => return None,
+        KeyCode::Esc => PaneInput::Leave,
+        KeyCode::F(2) => PaneInput::LabKey(Key::F2),
+        KeyCode::F(6) => PaneInput::LabKey(Key::F6),
+        KeyCode::PageUp => PaneInput::ScrollBack(1),
+        KeyCode::PageDown => PaneInput::ScrollBack(-1),
         _ => return None,
     })
 }
 
-/// The lab's key that a key stands for in a lesson. A full-screen program gets all keys.
-fn lesson_key(key: &KeyEvent, shell: &ShellScreen, expected: ExpectedKey) -> Option<Key> {
+/// The lab's key that a key stands for in a lesson.
+fn lesson_key(key: &KeyEvent, terminal: &Terminal, terminals: &Terminals) -> Option<Key> {
+    let expected = terminals.expected_key;
     let has_modifier = key.modifiers.intersects(KeyModifiers::CONTROL | KeyModifiers::ALT);
-    if expected == ExpectedKey::NoLesson || has_modifier || shell.terminal().alternate_screen() {
+    if expected == ExpectedKey::NoLesson || has_modifier || runs_full_screen_program(terminal) {
         return None;
     }
 
     match (key.code, expected) {
-        // In a shell, `$` means the next shell.
-        (KeyCode::F(2), _) => Some(Key::Char('$')),
         (KeyCode::F(3), _) => Some(Key::Char('H')),
         (KeyCode::F(4), _) => Some(Key::F4),
         (KeyCode::Char(c @ ' '), ExpectedKey::Space) | (KeyCode::Char(c @ '1'..='9'), ExpectedKey::Digit) => {
-            shell.is_at_empty_prompt().then_some(Key::Char(c))
+            terminal.is_idle().then_some(Key::Char(c))
         }
+        (_, ExpectedKey::None) => None,
+        // A remote's buttons. Its back button goes to the previous text, unless the user has just used the terminal.
+        (KeyCode::PageDown, _) => (terminal.emulator.screen().scrollback() == 0).then_some(Key::PageDown),
+        (KeyCode::PageUp, _) => (terminal.is_idle() && !terminals.is_used_since_text).then_some(Key::PageUp),
         _ => None,
     }
 }

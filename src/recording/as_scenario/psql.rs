@@ -1,0 +1,84 @@
+//! Turns the statements of psql into commands that a scenario can run.
+
+use std::collections::BTreeMap;
+
+use replab_model::NodeName;
+use replab_model::cluster::command::{Command, ShellCommand, Sql};
+use replab_model::cluster::nodes::psql::{ConnectionId, PsqlSession};
+use replab_model::cluster::nodes::statements::LAB_DATABASE;
+use replab_model::vocabulary::sql::on_one_line;
+use replab_model::vocabulary::text::{shell_quote, shell_quote_if_needed};
+
+/// The second words of the statements that need a superuser, which a lesson's SQL never is.
+const ADMINISTERED_OBJECTS: [&str; 7] = [
+    "system",
+    "role",
+    "user",
+    "database",
+    "extension",
+    "publication",
+    "subscription",
+];
+
+/// What a statement becomes.
+pub(super) enum Translation {
+    New(Command),
+    /// It continues a transaction in another database, so this command replaces the last one of its connection.
+    Extended(Command),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct PsqlTranslator {
+    /// The sessions of the connections to the lab's database.
+    sessions: BTreeMap<ConnectionId, NodeName>,
+    /// What shells run for each connection: the `SET` statements so far, and then those of the last transaction.
+    statements: BTreeMap<ConnectionId, Vec<String>>,
+}
+
+impl PsqlTranslator {
+    pub(super) fn translate(&mut self, id: ConnectionId, psql: &PsqlSession, text: &str) -> Translation {
+        let node = psql.connection.node.clone();
+        let is_in_transaction = psql.state.is_in_transaction();
+        let needs_superuser = !is_in_transaction && ADMINISTERED_OBJECTS.contains(&word_of(text, 1).as_str());
+        if psql.connection.database == LAB_DATABASE && !needs_superuser {
+            let session = self.session_of(id);
+            let text = text.trim_end_matches(';').to_owned();
+            return Translation::New(Sql { node, session, text }.into());
+        }
+
+        // The rest is beyond the `sql` command, so a shell runs it.
+        let statements = self.statements.entry(id).or_default();
+        if !is_in_transaction {
+            statements.retain(|earlier| ["set", "reset"].contains(&word_of(earlier, 0).as_str()));
+        }
+        statements.push(on_one_line(text));
+
+        let mut script = format!("psql -d {}", shell_quote_if_needed(&psql.connection.database));
+        script.extend(statements.iter().map(|text| format!(" -c {}", shell_quote(text))));
+        let command = Command::Shell(ShellCommand::Run { node, script });
+        if is_in_transaction {
+            Translation::Extended(command)
+        } else {
+            Translation::New(command)
+        }
+    }
+
+    fn session_of(&mut self, id: ConnectionId) -> Option<NodeName> {
+        let next = format!("psql{}", self.sessions.len() + 1).parse().ok()?;
+        Some(self.sessions.entry(id).or_insert(next).clone())
+    }
+}
+
+/// Whether the statement reads rows from psql, which aren't recorded.
+pub(super) fn copies_from_psql(text: &str) -> bool {
+    word_of(text, 0) == "copy" && on_one_line(text).to_lowercase().contains("from stdin")
+}
+
+/// The word at this index, in lower case.
+fn word_of(text: &str, index: usize) -> String {
+    on_one_line(text)
+        .split(' ')
+        .nth(index)
+        .unwrap_or_default()
+        .to_lowercase()
+}
