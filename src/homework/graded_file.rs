@@ -42,6 +42,7 @@ impl GradedFile {
         };
 
         graded.evaluate(&choice, played);
+        graded.flag_contradicted_goals(played);
         graded.flag_damage(played);
         match choice.lesson.map(|lesson| &lesson.assignment) {
             Some(Some(assignment)) => graded.check_seed(assignment, played),
@@ -92,6 +93,18 @@ impl GradedFile {
         result.part.is_substitute = choice.is_substitute;
         result.part.max_points = evaluation.learner.max_points;
         result.learner = Some(evaluation.learner);
+    }
+
+    /// The points stay, because another version of replab may have judged the goal differently.
+    fn flag_contradicted_goals(&mut self, played: &ReplayedHandIn) {
+        for &goal in &played.contradicted_goals {
+            let why = format!(
+                "the task at text {} is recorded as solved, but its goal never held in the replay. It keeps its points: \
+                 watch the file with `replab replay`",
+                played.script.page_number_of_step(goal)
+            );
+            self.add_flag(FlagKind::GoalNeverHeld, why);
+        }
     }
 
     fn flag_damage(&mut self, played: &ReplayedHandIn) {

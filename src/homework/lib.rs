@@ -303,6 +303,7 @@ pub enum FlagKind {
     OtherEdition,
     OtherSeed,
     UnconfirmedResults,
+    GoalNeverHeld,
     NewerReplab,
 }
 
@@ -322,6 +323,7 @@ impl FlagKind {
             Self::OtherEdition => "other edition",
             Self::OtherSeed => "other seed",
             Self::UnconfirmedResults => "unconfirmed results",
+            Self::GoalNeverHeld => "goal never held",
             Self::NewerReplab => "newer replab",
         }
     }

@@ -1,11 +1,11 @@
 //! Replays a hand-in's messages. The effects that the model asks for are dropped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::script::{HandIn, Script};
+use replab_model::lessons::script::{HandIn, Script, Solver};
 use replab_model::vocabulary::text::clip_chars;
 use replab_model::{Lab, Stamp, escape_control_chars};
 use replab_recording::{Entry, Header, PasswordMask, ReadError, Reader, RecordingError};
@@ -65,6 +65,8 @@ pub struct ReplayedHandIn {
     pub(super) work_began: Option<Stamp>,
     /// By the index of the step.
     pub(super) decisions: BTreeMap<usize, Decision>,
+    /// The goals that the file calls solved by the student, although its samples never show them reached.
+    pub(super) contradicted_goals: Vec<usize>,
     pub(super) outline: Outline,
 }
 
@@ -135,6 +137,8 @@ struct Replay {
     is_resumed: bool,
     work_began: Option<Stamp>,
     decisions: BTreeMap<usize, Decision>,
+    /// The goals that were seen to hold, and those whose solution came with a bookmark.
+    reached_goals: BTreeSet<usize>,
 }
 
 impl Replay {
@@ -157,7 +161,7 @@ impl Replay {
         self.text_bytes += line.len();
         self.inputs += match &decisions {
             Some(decisions) if !decisions.is_empty() => decisions.len(),
-            _ => usize::from(matches!(msg, Msg::Command(..) | Msg::Play(_))),
+            _ => usize::from(matches!(msg, Msg::Command(..) | Msg::Play(_) | Msg::Psql(..))),
         };
         if self.exceeds_limits() {
             return Err(ReplayError::TooLong);
@@ -204,6 +208,10 @@ impl Replay {
             let at = Stamp(at.0.saturating_add(self.slept_us));
             if self.work_began.is_none() && script.learner.has_work() {
                 self.work_began = Some(at);
+            }
+            self.reached_goals.extend(script.last_held_goal);
+            if is_carried {
+                self.reached_goals.extend(goals_solved_by_learner(script));
             }
             for (step, record) in &script.learner.steps {
                 if record.has_outcome() {
@@ -261,6 +269,9 @@ impl Replay {
             version: clip_chars(&header.replab, NAME_CHARS),
             account: header.account.clone(),
             first_lab: script.learner.first_lab.clone().unwrap_or(shared.lab),
+            contradicted_goals: goals_solved_by_learner(&script)
+                .filter(|step| !self.reached_goals.contains(step))
+                .collect(),
             outline: Outline::of(&script),
             script,
             topology: shared.topology,
@@ -277,6 +288,11 @@ impl Replay {
             decisions: self.decisions,
         })
     }
+}
+
+fn goals_solved_by_learner(script: &Script) -> impl Iterator<Item = usize> {
+    let records = script.learner.steps.iter();
+    records.filter_map(|(step, record)| (record.solved_by == Some(Solver::Learner)).then_some(*step))
 }
 
 /// A typed name as one short line without control characters.

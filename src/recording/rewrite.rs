@@ -4,10 +4,11 @@ use std::borrow::Cow;
 
 use flate2::Compression;
 use replab_model::cluster::messages::Msg;
+use replab_model::lessons::script::{Revision, Step, StepKind};
 
 use crate::migration::FIRST_WITH_DECISIONS;
 use crate::reader::{has_links, parse_message};
-use crate::{ChainLink, PasswordMask, Reader, compress, json_line};
+use crate::{ChainLink, PasswordMask, Reader, compress, entries, json_line};
 
 /// The recording with its passwords masked. Those of formats 1 and 2 may have them as they were typed.
 pub fn without_passwords(bytes: Vec<u8>) -> Vec<u8> {
@@ -25,21 +26,50 @@ pub fn without_passwords(bytes: Vec<u8>) -> Vec<u8> {
     })
 }
 
-/// The recording without the presenter's notes.
-pub fn without_notes(bytes: &[u8]) -> Vec<u8> {
+/// The recording without the presenter's notes, and without the drafts that a later save of the lesson has replaced.
+pub fn without_notes_and_drafts(bytes: &[u8]) -> Vec<u8> {
+    let revisions: Vec<Revision> = entries(bytes)
+        .filter_map(|entry| match entry.msg {
+            Msg::Revise(revision) => Some(*revision),
+            _ => None,
+        })
+        .collect();
+
+    let mut later = &revisions[..];
     rewrite_lines(bytes, |line, format| {
         change_message(line, format, |msg| {
-            let steps = match msg {
-                Msg::Open(config) => config.script.as_mut().map(|script| &mut script.steps),
-                Msg::Revise(revision) => Some(&mut revision.steps),
+            let (title, summary, steps) = match msg {
+                Msg::Open(config) => match &mut config.script {
+                    Some(script) => (&mut script.title, &mut script.summary, &mut script.steps),
+                    None => return false,
+                },
+                Msg::Revise(revision) => {
+                    later = later.get(1..).unwrap_or_default();
+                    (&mut revision.title, &mut revision.summary, &mut revision.steps)
+                }
                 _ => return false,
             };
-            for step in steps.into_iter().flatten() {
+
+            if let Some(last) = later.last() {
+                title.clone_from(&last.title);
+                summary.clone_from(&last.summary);
+                *steps = (0..steps.len()).map(|index| final_version_of(index, later)).collect();
+            }
+            for step in steps {
                 step.note = None;
             }
             true
         })
     })
+}
+
+/// What these revisions have made of a step. A deleted one must keep its place, because the decisions count the steps.
+fn final_version_of(index: usize, revisions: &[Revision]) -> Step {
+    let moved = revisions
+        .iter()
+        .try_fold(index, |index, revision| revision.new_index_of(index));
+    let kept = moved.and_then(|index| revisions.last()?.steps.get(index).cloned());
+    kept.unwrap_or_else(|| Step::new("deleted", StepKind::Say("This step was deleted later.".to_owned())))
 }
 
 /// The new line, if `change` says that it has changed the message.

@@ -210,7 +210,7 @@ fn publish_recording(dir: &Path, script: &Script, recorded: &Recording) -> Resul
         keep_users_file(&recording)?;
     }
 
-    let bytes = rewrite::without_notes(&recorded.bytes[..recorded.index.valid_len]);
+    let bytes = rewrite::without_notes_and_drafts(&recorded.bytes[..recorded.index.valid_len]);
     let copied = files::write_atomically(&recording, &bytes);
     copied.wrap_err_with(|| format!("can't write {}", recording.display()))
 }

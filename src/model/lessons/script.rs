@@ -199,6 +199,9 @@ pub struct Script {
     pub furthest: usize,
     /// Which conditions of the current goal hold now.
     pub met: Vec<bool>,
+    /// The last goal that was seen to hold. Unlike the scores, a replay never takes this from its recording.
+    #[serde(skip_serializing_if = "is_default")]
+    pub last_held_goal: Option<usize>,
     /// The learner's progress in the current step.
     #[serde(skip_serializing_if = "is_default")]
     pub goal: GoalProgress,

@@ -35,6 +35,14 @@ pub fn read_extensions(path: &Path, course: Option<&Course>) -> Result<(Vec<Exte
     let name = path.display().to_string();
     let source = crate::read(path, WHAT)?;
     let mut reader = FileReader::new(&name, &source);
+    // A failed download or a failed save leaves an empty file, and its students would be graded as late.
+    if source.trim().is_empty() {
+        reader.error(
+            0..0,
+            "this file is empty; if nobody has an extension, leave out --extensions",
+        );
+    }
+
     let mut extensions = Vec::new();
     if let Some(tree) = reader.parse_and_check_toml(&fields::course::EXTENSIONS) {
         let file = TomlTable {

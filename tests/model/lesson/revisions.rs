@@ -114,11 +114,34 @@ fn an_answer_moves_with_its_question_and_the_recording_replays() {
         (index.warning(), replayed.shared.script.as_ref()),
         (None, Some(lab.script()))
     );
-    let (_, published) = RecordingIndex::load(&rewrite::without_notes(&bytes)).unwrap();
+    let (_, published) = RecordingIndex::load(&rewrite::without_notes_and_drafts(&bytes)).unwrap();
     assert_eq!(published.shared.script.unwrap().steps[0].note, None);
 
     lab.save(&[NEW, &ASK.replace("\"b\"", "\"c\""), TWO]);
     assert_eq!(lab.script().first_answer(1), None);
+}
+
+#[test]
+fn a_published_recording_has_no_drafts() {
+    const DRAFT: &str = r#"{ say = "My secret draft" }"#;
+    const DRAFT_OF_SQL: &str = r#"{ sql = "SELECT 'secret'", on = "p" }"#;
+    let mut lab = Lab::after_presses(&[DRAFT, ONE, ACTION, TWO, DRAFT_OF_SQL], 2);
+    lab.save(&[ONE, ACTION, TWO, DRAFT]);
+    lab.save(&[ONE, ACTION, TWO, THREE]);
+    lab.key(Playback::Next);
+
+    let header = Header {
+        replab_recording: replab_recording::FORMAT,
+        ..Header::default()
+    };
+    let published = rewrite::without_notes_and_drafts(&encode(&header, &lab.text));
+    let entries: Vec<_> = replab_recording::entries(&published).collect();
+    assert!(!format!("{entries:?}").contains("secret"));
+
+    let (index, replayed) = RecordingIndex::load(&published).unwrap();
+    let script = replayed.shared.script.unwrap();
+    assert_eq!(index.warning(), None);
+    assert_eq!((&script.steps, script.at), (&lab.script().steps, lab.script().at));
 }
 
 #[test]

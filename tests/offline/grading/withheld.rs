@@ -1,6 +1,8 @@
 //! The gradebook has no number for work that wasn't read, matched or replayed to its end.
 
 use replab_model::Stamp;
+use replab_model::cluster::decisions::Decision;
+use replab_model::lessons::script::Solver;
 use replab_recording::read_header;
 
 use super::*;
@@ -119,6 +121,46 @@ fn an_unread_file_beside_a_hand_in_only_matters_if_it_could_change_the_grade() {
 }
 
 #[test]
+fn an_archive_is_recognised_by_its_content() {
+    let mut tar = vec![0; 1_024];
+    tar[257..262].copy_from_slice(b"ustar");
+    let zstd = b"\x28\xb5\x2f\xfd and the rest".to_vec();
+    let xz = b"\xfd7zXZ\0 and the rest".to_vec();
+    for (file, bytes) in [("better", tar), ("better.tar.zst", zstd), ("better.bin", xz)] {
+        let desk = Desk::new(&[
+            (&moodle("Ada", 1, "a"), played("Ada", 1, 0)),
+            (&moodle("Ada", 1, file), bytes),
+        ]);
+        assert_gradebook(&desk, HW, 1, &["Ada="]);
+    }
+}
+
+#[test]
+fn a_solved_task_is_flagged_if_its_goal_never_held() {
+    let mut lab = Lab::of_file(&copy_of(LESSON).text, true);
+    lab.keys(&[Playback::Answer(1), Playback::Next]);
+    lab.wait(10_000);
+    let honest = hand_in("Ben", 2, &lab);
+
+    let mut entries: Vec<_> = replab_recording::entries(&honest).collect();
+    let decisions = entries
+        .iter_mut()
+        .flat_map(|entry| entry.decisions.iter_mut().flatten());
+    let mut records = decisions.filter_map(|decision| match decision {
+        Decision::Scored { record, .. } => Some(record),
+        _ => None,
+    });
+    records.next_back().unwrap().solved_by = Some(Solver::Learner);
+    let forged = recordings::encode_entries(&read_header(&honest).unwrap().0, &entries);
+
+    let desk = Desk::new(&[("a", played("Ada", 1, 1)), ("b", forged)]);
+    assert_eq!(
+        desk.results(HW),
+        json!([["Ada", 5, []], ["Ben", 5, ["goal_never_held"]]])
+    );
+}
+
+#[test]
 fn an_unread_upload_belongs_to_its_own_assignment() {
     let desk = Desk::new(&[
         (&format!("one/{}", moodle("Ada", 1, "a")), played("Ada", 1, 0)),
@@ -197,6 +239,11 @@ fn an_extension_needs_exactly_one_student() {
         desk.write("more-time.txt", &extension);
         assert_gradebook(&desk, " --course . --extensions more-time.txt", code, &rows);
     }
+
+    desk.write("more-time.txt", "\n");
+    let output = desk.run("grade in --course . --extensions more-time.txt --gradebook none.csv");
+    assert_eq!(output.status.code(), Some(3));
+    assert!(!desk.path().join("none.csv").exists());
 }
 
 #[test]

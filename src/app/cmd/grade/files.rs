@@ -6,6 +6,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use infer::archive::{is_7z, is_bz2, is_lz, is_lz4, is_rar, is_tar, is_xz, is_zst};
 use replab_homework::{MAX_FILE_BYTES, SkippedFile, login_of_seat};
 use replab_scenario::regular_file;
 
@@ -17,6 +18,10 @@ const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
 /// What operating systems add to folders and archives.
 const METADATA_NAMES: [&str; 5] = ["__MACOSX", ".DS_Store", "Thumbs.db", "desktop.ini", ".git"];
 const ARCHIVE_EXTENSIONS: [&str; 8] = ["zip", "tar", "gz", "tgz", "bz2", "xz", "7z", "rar"];
+/// They recognise archives and compressed files by their first bytes, whatever their names are.
+const ARCHIVE_DETECTORS: [fn(&[u8]) -> bool; 8] = [is_tar, is_zst, is_xz, is_bz2, is_lz, is_lz4, is_7z, is_rar];
+/// The header of a tar file.
+const START_BYTES: u64 = 512;
 
 /// A file on disk, or an entry of a zip file.
 pub(super) struct FoundFile {
@@ -162,13 +167,15 @@ impl FoundFile {
         let path = &self.path;
         let extension = extension_of(path);
         let is_zip = start.starts_with(b"PK\x03\x04") && (extension.is_empty() || extension == EXTENSION);
+        let is_archive =
+            ARCHIVE_EXTENSIONS.contains(&extension.as_str()) || ARCHIVE_DETECTORS.iter().any(|is| is(start));
         if start.starts_with(b"{\"replab_recording\"") {
             skip(
                 path,
                 true,
                 "a decompressed recording: ask for the file as replab wrote it",
             )
-        } else if is_zip || ARCHIVE_EXTENSIONS.contains(&extension.as_str()) {
+        } else if is_zip || is_archive {
             skip(path, true, "an archive: unpack it, and grade again")
         } else if extension == EXTENSION || start.starts_with(GZIP_MAGIC) {
             let what = if start.is_empty() {
@@ -185,7 +192,7 @@ impl FoundFile {
 
 fn read_start_or_recording(file: &mut dyn Read, size: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    file.take(64).read_to_end(&mut bytes)?;
+    file.take(START_BYTES).read_to_end(&mut bytes)?;
     if bytes.starts_with(GZIP_MAGIC) {
         bytes.reserve_exact(size.min(MAX_FILE_BYTES) as usize);
         file.take(MAX_FILE_BYTES - bytes.len() as u64).read_to_end(&mut bytes)?;

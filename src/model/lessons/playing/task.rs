@@ -83,7 +83,11 @@ impl LessonRunner<'_> {
         self.script_mut().goal.dead_end = self.loss_since_task_began().map(|loss| loss.to_string());
         let is_learners_attempt = self.script().is_interactive() && !self.script().showing_solution;
         let time_limit_ms = if is_learners_attempt { u64::MAX } else { within_ms };
-        match self.poll_conditions(conditions, time_limit_ms, hold_for_ms) {
+        let watched = self.poll_conditions(conditions, time_limit_ms, hold_for_ms);
+        if matches!(watched, WatchResult::Held(_)) || self.held_since().is_some() {
+            self.script_mut().last_held_goal = Some(self.script().at);
+        }
+        match watched {
             WatchResult::Pending => {
                 self.script_mut().goal.counted_at = None;
                 if self.script().has_given_up && self.is_goal_seen_unmet() {
