@@ -37,6 +37,8 @@ pub struct ExtractedScenario {
     pub lesson: Option<String>,
     /// Whether there were more commands than a scenario may have.
     pub truncated: bool,
+    /// Whether statements of psql became `shell` steps, which need consent.
+    pub runs_psql_in_shell: bool,
 }
 
 /// Builds the scenario; the error says why there is none.
@@ -94,6 +96,7 @@ pub fn extract_scenario(header: &Header, recorded: impl Iterator<Item = Entry>) 
         draft,
         lesson: opening.script.map(|script| script.name),
         truncated,
+        runs_psql_in_shell: transcript.actions.iter().any(Action::runs_psql_in_shell),
     })
 }
 

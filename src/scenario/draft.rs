@@ -9,7 +9,7 @@ use replab_model::cluster::nodes::topology::{Distance, NodePlan, Subscription, T
 use replab_model::vocabulary::text::joined;
 use replab_model::vocabulary::units::{TIMES, format_exact};
 
-use crate::{Severity, check, settings};
+use crate::{Consent, Edition, Severity, file, settings};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum DraftStep {
@@ -64,11 +64,12 @@ impl Draft {
 
     /// The text, with a comment instead of each step that `check` refuses, and a list of those steps with the reasons.
     /// Fails if the text has an error outside the steps.
-    pub fn to_valid_toml_and_omissions(&self) -> Result<(String, Vec<String>), String> {
+    pub fn to_valid_toml_and_omissions(&self, consent: Consent) -> Result<(String, Vec<String>), String> {
         let mut left_out = BTreeMap::new();
         loop {
             let (text, lines) = self.toml_and_step_line_numbers(&left_out);
-            let diagnostics = check("export", &text).shown;
+            let (_, diagnostics) = file::parse_scenario("export", &text, Edition::default(), consent);
+            let diagnostics = diagnostics.for_author().shown;
             let Some(error) = diagnostics.iter().find(|c| c.severity == Severity::Error) else {
                 let reasons = left_out
                     .iter()

@@ -171,7 +171,7 @@ fn viewers_get_no_presenter_data() {
     let password = passfile.trim().rsplit(':').next().unwrap();
     output(&env, &["do", "sql p CREATE ROLE x PASSWORD 'MY-OWN'"]);
     output(&env, &["do", &format!("sql p SELECT '{password}'")]);
-    projector.until_text(&password[..12]);
+    projector.until_text("hidden_password_2");
     output(&env, &["do", "shell p echo IN-SHELL-$((1+1))"]);
     projector.until_text("IN-SHELL-2");
     shared.sent_until("left out");

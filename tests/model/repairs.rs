@@ -149,7 +149,7 @@ fn every_place_says_what_a_rejoin_discards_and_saves_it_first() {
 
     let dialog = confirmation_warning(model, &"rejoin p".parse().unwrap());
     let key_line = |lab: &Lab| {
-        let screen = picture(&lab.model, &view(), (189, 30));
+        let screen = picture(&lab.model, &view(), (250, 30));
         screen.rsplit_once("q quit").unwrap().1.to_owned()
     };
     assert!(!key_line(&lab).contains("rejoin"), "{}", key_line(&lab));

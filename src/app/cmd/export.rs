@@ -11,6 +11,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use replab_model::Stamp;
 use replab_recording::{RecordingPlayer, as_scenario};
+use replab_scenario::Consent;
 use replab_scenario::Edition;
 use replab_scenario::course::has_toml_extension;
 use replab_ui::view::Medium;
@@ -357,7 +358,13 @@ fn commands_as_scenario(recorded: &Recording) -> Result<String> {
     )
     .map_err(refused)?;
 
-    let (text, omitted) = found.draft.to_valid_toml_and_omissions().map_err(refused)?;
+    let consent = if found.runs_psql_in_shell {
+        print_message("some of your statements became `shell` steps, so play the scenario with --allow-shell")?;
+        Consent::Given
+    } else {
+        Consent::Withheld
+    };
+    let (text, omitted) = found.draft.to_valid_toml_and_omissions(consent).map_err(refused)?;
     for what in omitted {
         print_message(&format!("left out: {what}"))?;
     }

@@ -80,6 +80,9 @@ impl Programs {
         if lab.shared.limits_learner_sql() {
             self.end_superusers(view);
         }
+        if lab.shared.is_resetting() {
+            self.restart_all(view);
+        }
 
         let is_due = |terminal: &Terminal| terminal.state == RunState::Requested && terminal.can_start(lab);
         if !view.terminals.all.iter().any(is_due) {
@@ -96,6 +99,15 @@ impl Programs {
                     RunState::Ended("did not start".to_owned())
                 }
             };
+        }
+    }
+
+    /// A reset removes the nodes with their programs. The terminals get new ones afterwards.
+    fn restart_all(&mut self, view: &mut View) {
+        for id in std::mem::take(&mut self.running).into_keys() {
+            if let Some(terminal) = view.terminals.get_mut(id) {
+                terminal.state = RunState::Requested;
+            }
         }
     }
 

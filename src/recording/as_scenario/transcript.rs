@@ -46,6 +46,10 @@ impl Action {
         self.has_ended_by(time) && !self.has_timed_out
     }
 
+    pub(super) fn runs_psql_in_shell(&self) -> bool {
+        self.connection.is_some() && self.command.shell_script().is_some()
+    }
+
     /// Its SQL, if the user moved on without an answer.
     pub(super) fn blocked_sql(&self) -> Option<&Sql> {
         if self.has_returned_by(self.watched_until) {

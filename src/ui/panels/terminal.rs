@@ -92,7 +92,7 @@ impl Terminal {
         let is_down = model
             .node(&self.node)
             .is_some_and(|node| node.is_down() || model.is_starting(node));
-        self.program == Program::Shell || !(is_down || lab.shared.is_resetting())
+        !lab.shared.is_resetting() && (self.program == Program::Shell || !is_down)
     }
 }
 

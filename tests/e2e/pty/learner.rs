@@ -158,7 +158,7 @@ fn focused_shell(screen: &str) -> Option<String> {
 
 fn shell_has_keys(screen: &str) -> bool {
     let key_line = screen.trim_end().lines().last().unwrap_or_default();
-    key_line.contains(phrases::LEAVE_SHELL)
+    key_line.contains(phrases::LEAVE_SHELL) || key_line.contains(phrases::START_AGAIN)
 }
 
 /// `pg_stat_file` gives whole seconds, so the lab can't see a change that is made in the second of the last reload.
@@ -340,7 +340,7 @@ impl<S: Screen> Learner<S> {
         self.terminal.until("the offer to continue", |screen| {
             let key_line = screen.trim_end().lines().last()?;
             let offers_space = if shell_has_keys(screen) {
-                key_line.trim_start().starts_with("Space ")
+                key_line.contains(" Space ")
             } else {
                 screen.contains(phrases::SPACE_CONTINUES)
             };

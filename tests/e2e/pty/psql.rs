@@ -207,6 +207,14 @@ fn two_terminals_and_a_crash(backend: Backend) {
     user.replab(&["do", "start s1"]);
     user.terminal.until_text("You are now connected");
     user.run("SELECT 'back' || count(*) FROM orders;", "back1");
+
+    // After a reset, both terminals have a new psql.
+    user.replab(&["do", "reset"]);
+    user.terminal.until_no("waiting for");
+    user.run(
+        "SELECT 'new' || count(*) FROM pg_tables WHERE tablename = 'orders';",
+        "new0",
+    );
     user.quit();
 }
 
@@ -257,11 +265,9 @@ fn statements_are_recorded_without_passwords_and_can_be_played_again() {
             "ALTER SYSTEM SET primary_conninfo = 'host=h password=zq7x-three';",
             "ALTER SYSTEM\n",
         ),
-        (
-            "SELECT setting FROM pg_file_settings WHERE name = 'primary_conninfo';",
-            "\n host=h password=zq7x-three",
-        ),
         ("SELECT pg_reload_conf();", " t\n"),
+        (r"SHOW primary_conninfo \watch 0.1", "\n host=h password=zq7x-three"),
+        (CTRL_C, "lab@p=#"),
         ("SELEC 1;", "syntax error"),
         (
             "CREATE TABLE kept (id int); BEGIN; INSERT INTO kept VALUES (1); ROLLBACK;",

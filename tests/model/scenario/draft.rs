@@ -31,7 +31,9 @@ fn invalid_steps_are_omitted_and_reported() {
         "set archive_command 'x'",
         "verify",
     ]);
-    let (text, out) = draft.to_valid_toml_and_omissions().unwrap();
+    let (text, out) = draft
+        .to_valid_toml_and_omissions(replab_scenario::Consent::Withheld)
+        .unwrap();
     assert_eq!(check("export", &text), Diagnostics::default(), "{text}");
     assert!(
         out.len() == 2 && out[0].starts_with("start s1: ") && out[1].starts_with("set archive_command"),

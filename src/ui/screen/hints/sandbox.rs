@@ -40,6 +40,7 @@ const WIDE: u16 = 190;
 const COLUMNS_PER_SUGGESTION: u16 = 50;
 
 const WHY: Key = Key::Char('Y');
+const REJOIN: Key = Key::Char('j');
 
 /// One wording of a suggestion: keys with their labels.
 type Wording = Vec<(String, String)>;
@@ -90,12 +91,13 @@ fn suggestions(model: Model, view: &View) -> Vec<Vec<Wording>> {
     if view.zoom {
         all.push(vec![wording(Key::Esc, "back")]);
     }
-    let mut repairs = repairs.iter().map(|step| step_wordings(step, model, view));
-    all.extend(repairs.next());
+    // The lost writes are counted before a rejoin, but after another repair.
+    let has_urgent_repair = repairs.first().is_some_and(|step| step.key != REJOIN);
+    let verify_position = all.len() + usize::from(has_urgent_repair);
+    all.extend(repairs.iter().map(|step| step_wordings(step, model, view)));
     if should_verify(model) {
-        all.push(vec![wording('v', "verify")]);
+        all.insert(verify_position, vec![wording('v', "verify")]);
     }
-    all.extend(repairs);
 
     let explains_already = steps.iter().any(|step| step.key == WHY || step.discards);
     let further_keys = [
