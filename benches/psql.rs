@@ -13,8 +13,9 @@ use crate::phrases;
 const ROUNDS: usize = 20;
 const PROMPT: &str = "lab@p=#";
 const MILLION_ROWS: &str = "SELECT n, md5(n::text) FROM generate_series(1, 1000000) n;\r";
-/// The screen's animations run at 10 frames a second.
-const ANIMATION_MS: f64 = 100.0;
+/// The picture's pace without any output is taken from so many of its moves.
+const QUIET_MOVES: usize = 10;
+const MAX_INTERRUPTION_MS: f64 = 100.0;
 const MAX_GROWTH_MB: f64 = 30.0;
 
 pub fn run() -> ExitCode {
@@ -27,6 +28,7 @@ async fn psql(bench: &mut Bench) -> Run<()> {
         if bench.wants(runtime) {
             let lab = Lab::start(runtime, dir.path())?;
             measure_start(bench, &lab)?;
+            think();
             lab.open_psql()?;
             measure_echo(bench, &lab)?;
             measure_million_rows(bench, &lab)?;
@@ -69,10 +71,13 @@ impl Lab {
         let printed = self.output_of(&["shell", "p", "--", "sh", "-c", script])?;
         let mut words = Vec::new();
         if self.runtime == "docker" {
-            let status: serde_json::Value =
-                serde_json::from_str(&self.output_of(&["status", "--json"])?).map_err(|why| why.to_string())?;
-            let container = format!("replab-{}-p", status["lab"].as_str().ok_or("no lab")?);
-            words.extend(["docker", "exec", "-it", &container].map(str::to_owned));
+            let owner = format!("label=replab.owner={}", self.terminal.pid());
+            let mut list = std::process::Command::new("docker");
+            let found = list
+                .args(["ps", "-q", "-f", &owner, "-f", "label=replab.node=p"])
+                .output()?;
+            let container = String::from_utf8_lossy(&found.stdout);
+            words.extend(["docker", "exec", "-it", container.trim()].map(str::to_owned));
         }
         words.extend(printed.lines().map(str::to_owned));
         words.push("--no-psqlrc".to_owned());
@@ -156,6 +161,14 @@ fn measure_million_rows(bench: &mut Bench, lab: &Lab) -> Run<()> {
     let terminal = &lab.terminal;
     let peak_mb = || cpu::peak_memory_kb(terminal.pid()).unwrap_or_default() as f64 / 1_024.0;
     let picture = |screen: &str| screen.lines().skip(3).take(6).collect::<String>();
+    let time_next_move = || -> Run<f64> {
+        let shown = picture(&terminal.text());
+        let shown_at = Instant::now();
+        terminal.until("the picture's next frame", |screen| picture(screen) != shown)?;
+        Ok(ms(shown_at))
+    };
+    let quiet_pauses = (0..QUIET_MOVES).map(|_| time_next_move()).collect::<Run<Vec<f64>>>()?;
+    let longest_quiet_pause = Spread::of(&quiet_pauses).max.round();
     let before_mb = peak_mb();
 
     think();
@@ -163,10 +176,7 @@ fn measure_million_rows(bench: &mut Bench, lab: &Lab) -> Run<()> {
     terminal.send(MILLION_ROWS)?;
     let mut pauses = Vec::new();
     while !terminal.text().contains("(1000000 rows)") {
-        let shown = picture(&terminal.text());
-        let shown_at = Instant::now();
-        terminal.until("the picture's next frame", |screen| picture(screen) != shown)?;
-        pauses.push(ms(shown_at));
+        pauses.push(time_next_move()?);
     }
     let whole_ms = ms(began);
 
@@ -195,8 +205,12 @@ fn measure_million_rows(bench: &mut Bench, lab: &Lab) -> Run<()> {
         &format!("{whole_ms:.0} ms, the picture moves every {pauses:.0} ms, Ctrl-C takes {interruptions:.0} ms, {growth_mb:.0} MB more"),
     );
     for (what, value, limit) in [
-        ("longest pause of the picture", pauses.max, 2.0 * ANIMATION_MS),
-        ("Ctrl-C", interruptions.median, 2.0 * ANIMATION_MS),
+        (
+            "longest pause of the picture",
+            pauses.max,
+            longest_quiet_pause + FRAME_MS,
+        ),
+        ("Ctrl-C", interruptions.median, MAX_INTERRUPTION_MS),
         ("memory", growth_mb, MAX_GROWTH_MB),
     ] {
         bench.goal(&format!("{case}, {what} / {limit}"), value / limit, Goal::AtMost(1.0));

@@ -192,7 +192,7 @@ pub(super) async fn show_lab_until_quit(
 
         idle_mode.set(idle_timer.has_expired(&live.session.lab) && !live.session.has_other_observers());
 
-        if Instant::now() >= next_frame_at {
+        if std::mem::take(&mut live.screen.programs.has_new_echo) || Instant::now() >= next_frame_at {
             live.update_next_lesson(&course, &progress, &next_in_course);
             live.draw()?;
             drawn_at = Instant::now();

@@ -59,6 +59,8 @@ pub(crate) struct Programs {
     events: mpsc::Receiver<(u64, ProgramEvent)>,
     /// Lines by which the lesson's text is to be scrolled before the next frame.
     lesson_scroll: isize,
+    /// Whether a program has answered a key since the last frame. That can't wait for the next one.
+    pub has_new_echo: bool,
 }
 
 impl Default for Programs {
@@ -70,6 +72,7 @@ impl Default for Programs {
             events_tx,
             events,
             lesson_scroll: 0,
+            has_new_echo: false,
         }
     }
 }
@@ -250,6 +253,7 @@ impl Programs {
 
         match event {
             ProgramEvent::Output(bytes) => {
+                self.has_new_echo |= terminal.emulator.has_unanswered_input;
                 let reply = self.emulate(terminal, |emulator| {
                     panics::inject_if_requested("emulator");
                     emulator.process_output(&bytes)
