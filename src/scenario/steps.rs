@@ -402,6 +402,10 @@ impl StepParser<'_, '_> {
         if let Some(script) = command.shell_script() {
             self.reader.require_shell_consent(span.clone(), script);
         }
+        if command.watches_other_database() {
+            self.reader
+                .error(span.clone(), "a lesson can only watch the lab's database");
+        }
         if let Some(setting) = command.changed_setting() {
             self.check_setting(&span, setting);
         }

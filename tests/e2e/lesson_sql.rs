@@ -165,7 +165,7 @@ fn the_sql_command_keeps_rows_after_a_notice_and_the_details_of_an_error() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
     };
-    let _lab = BackgroundLab::start(&env, &["--standbys", "0"]);
+    let _lab = BackgroundLab::start(&env, &["--standbys", "1"]);
     let run = |option: &str, sql: &str| env.replab(&["do", option, &format!("sql p {sql}")]).output().unwrap();
 
     let loud =

@@ -166,7 +166,7 @@ fn data_that_looks_like_a_password_stays_as_it_is() {
         return;
     };
     let recording = env.path().join("lab.replab").display().to_string();
-    let mut lab = BackgroundLab::start(&env, &["--standbys", "0", "--record", &recording]);
+    let mut lab = BackgroundLab::start(&env, &["--standbys", "1", "--record", &recording]);
     let run = |words: &[&str]| String::from_utf8(env.replab(words).output().unwrap().stdout).unwrap();
 
     run(&["do", "sql p CREATE ROLE app PASSWORD '1234'"]);

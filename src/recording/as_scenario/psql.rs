@@ -20,6 +20,19 @@ const ADMINISTERED_OBJECTS: [&str; 7] = [
     "subscription",
 ];
 
+/// Parts of the names of the functions and views that need one.
+const ADMINISTRATIVE_NAMES: [&str; 9] = [
+    "pg_reload_conf",
+    "pg_promote",
+    "pg_wal_replay_",
+    "pg_switch_wal",
+    "_replication_slot(",
+    "pg_cancel_backend",
+    "pg_terminate_backend",
+    "pg_file_settings",
+    "pg_hba_file_rules",
+];
+
 /// What a statement becomes.
 pub(super) enum Translation {
     New(Command),
@@ -39,7 +52,7 @@ impl PsqlTranslator {
     pub(super) fn translate(&mut self, id: ConnectionId, psql: &PsqlSession, text: &str) -> Translation {
         let node = psql.connection.node.clone();
         let is_in_transaction = psql.state.is_in_transaction();
-        let needs_superuser = !is_in_transaction && ADMINISTERED_OBJECTS.contains(&word_of(text, 1).as_str());
+        let needs_superuser = !is_in_transaction && is_administrative(text);
         if psql.connection.database == LAB_DATABASE && !needs_superuser {
             let session = self.session_of(id);
             let text = text.trim_end_matches(';').to_owned();
@@ -67,6 +80,12 @@ impl PsqlTranslator {
         let next = format!("psql{}", self.sessions.len() + 1).parse().ok()?;
         Some(self.sessions.entry(id).or_insert(next).clone())
     }
+}
+
+fn is_administrative(text: &str) -> bool {
+    let lower_case = text.to_lowercase();
+    ADMINISTERED_OBJECTS.contains(&word_of(text, 1).as_str())
+        || ADMINISTRATIVE_NAMES.iter().any(|name| lower_case.contains(name))
 }
 
 /// Whether the statement reads rows from psql, which aren't recorded.

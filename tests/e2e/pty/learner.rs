@@ -484,7 +484,9 @@ impl<S: Screen> Learner<S> {
                 self.terminal.keys(" ");
                 self.terminal.until_no(phrases::TRY_AGAIN);
                 self.terminal.until("the same turn", |screen| {
-                    (text_number(screen) == Some(self.text) && screen.contains(phrases::YOUR_TURN)).then_some(())
+                    // Beside a shell, a task only shows its goal.
+                    let is_open = screen.contains(phrases::YOUR_TURN) || screen.contains("○ ");
+                    (text_number(screen) == Some(self.text) && is_open).then_some(())
                 });
             }
         }

@@ -151,7 +151,9 @@ fn it_is_the_real_psql(backend: Backend, options: &[&str]) {
 
     // What is typed after psql has ended goes nowhere.
     user.run(r"\q", phrases::START_AGAIN);
-    user.terminal.type_word("kq\r");
+    // The arrows keep the keys from being read as one paste.
+    user.terminal.keys("k\x1b[Dq\x1b[D");
+    user.terminal.keys("\r");
     user.terminal.until_text(phrases::LEAVE_SHELL);
     user.run("SELECT 'again' || 2;", "again2");
     user.terminal.until_text(phrases::ALL_IS_WELL);
@@ -212,7 +214,7 @@ fn two_terminals_and_a_crash(backend: Backend) {
     user.replab(&["do", "reset"]);
     user.terminal.until_no("waiting for");
     user.run(
-        "SELECT 'new' || count(*) FROM pg_tables WHERE tablename = 'orders';",
+        "SELECT 'new' || count(*) FROM pg_tables WHERE schemaname = 'public';",
         "new0",
     );
     user.quit();

@@ -68,11 +68,15 @@ fn psql_is_unprivileged_and_a_shell_needs_consent(backend: Backend) {
             .status
             .success()
     };
-    for answer in ["\x1b", "y\r"] {
+    for is_trusted in [false, true] {
         assert!(!shell(&user) && !command(&user));
         user.terminal.keys("$");
         user.terminal.until_text(phrases::SHELL_WARNING);
-        user.terminal.type_word(answer);
+        if is_trusted {
+            user.terminal.keys("y");
+            user.terminal.until_text("▸y ");
+        }
+        user.terminal.keys("\r");
         user.terminal.until_no(phrases::SHELL_WARNING);
     }
     user.terminal.until_text("p$");

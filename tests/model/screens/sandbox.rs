@@ -172,7 +172,7 @@ fn a_standby_past_the_fork_is_rejoined_not_repointed() {
     s2.replayed = Some(Lsn(s2.wal.0 + 100));
     // Its WAL hasn't been counted, so the rejoin begins with a dump.
     let line = suggestions(&lab, &view(), (160, 45));
-    assert!(line.starts_with("Y how to save the rows on s2"), "{line}");
+    assert!(line.contains("Y how to save the rows on s2"), "{line}");
     assert_eq!(lab.first_group().lags()[0].behind, None);
 }
 

@@ -1,7 +1,9 @@
 //! The command `watch`.
 
+use crate::cluster::command::Command;
 use crate::cluster::command::facts::{CommandFacts, CommandScope};
 use crate::cluster::command::syntax::spellings;
+use crate::cluster::nodes::watch::WatchedQuery;
 
 /// A query that works in every lab: the newest write of each client.
 pub const WATCH_EXAMPLE: &str = "SELECT client, max(seq) FROM replab.writes GROUP BY 1 ORDER BY 1";
@@ -30,5 +32,12 @@ impl WatchCommand {
             scope: CommandScope::Lab,
             ..CommandFacts::default()
         }
+    }
+}
+
+impl Command {
+    /// Whether it is a `watch` with `dbname=`, which needs a superuser.
+    pub fn watches_other_database(&self) -> bool {
+        matches!(self, Self::Watch(WatchCommand::Query(query)) if WatchedQuery::parse(query).database.is_some())
     }
 }

@@ -40,7 +40,8 @@ const WIDE: u16 = 190;
 const COLUMNS_PER_SUGGESTION: u16 = 50;
 
 const WHY: Key = Key::Char('Y');
-const REJOIN: Key = Key::Char('j');
+/// The keys that repoint a standby and fence a second primary. Those repairs can't wait.
+const URGENT_KEYS: [Key; 2] = [Key::Char('F'), Key::Char('k')];
 
 /// One wording of a suggestion: keys with their labels.
 type Wording = Vec<(String, String)>;
@@ -91,8 +92,8 @@ fn suggestions(model: Model, view: &View) -> Vec<Vec<Wording>> {
     if view.zoom {
         all.push(vec![wording(Key::Esc, "back")]);
     }
-    // The lost writes are counted before a rejoin, but after another repair.
-    let has_urgent_repair = repairs.first().is_some_and(|step| step.key != REJOIN);
+    // The lost writes are counted before a rejoin, a start or a heal.
+    let has_urgent_repair = repairs.first().is_some_and(|step| URGENT_KEYS.contains(&step.key));
     let verify_position = all.len() + usize::from(has_urgent_repair);
     all.extend(repairs.iter().map(|step| step_wordings(step, model, view)));
     if should_verify(model) {
