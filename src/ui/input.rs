@@ -52,7 +52,10 @@ impl View {
             self.catch_typing(format!("{first}{key}"));
             return undone;
         }
-        self.dispatch_input(lab, input)
+
+        let intent = self.dispatch_input(lab, input);
+        self.follow_terminal_to_its_group(lab);
+        intent
     }
 
     /// Whether this key would start a command, but is only being held down.

@@ -140,7 +140,6 @@ fn psql_can_go_to_the_other_groups_primary() {
     for key in [Key::Char('i'), Key::F2] {
         press(&mut view, &lab, key);
     }
-    view.sync_with_lesson(&lab);
     assert_eq!((view.focused_terminal().unwrap().node.as_str(), view.group), ("b", 1));
 }
 

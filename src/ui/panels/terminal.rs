@@ -113,7 +113,7 @@ pub struct Terminals {
     pub is_used_since_text: bool,
     /// The number of the first journal entry since the user last typed in a terminal.
     pub(crate) first_unseen_entry: usize,
-    /// Whether a terminal has selected its node since the last frame, which may be in another group.
+    /// Whether a terminal has just selected its node, which may be in another group.
     is_group_outdated: bool,
     /// Whether something was typed since the last frame.
     has_new_input: bool,
@@ -345,6 +345,10 @@ impl View {
         if std::mem::take(&mut self.terminals.has_new_input) || self.terminals.shown.is_empty() {
             self.terminals.first_unseen_entry = lab.shared.journal.total_entries_written();
         }
+    }
+
+    /// Shows the group of the node that a terminal has selected. Called after each input.
+    pub(crate) fn follow_terminal_to_its_group(&mut self, lab: &Lab) {
         if std::mem::take(&mut self.terminals.is_group_outdated) {
             let group = self.node.as_ref().and_then(|node| lab.group_index_of_node(node));
             self.group = group.unwrap_or(self.group);
