@@ -119,7 +119,8 @@ fn check_screens(name: &str, stops: &[(usize, Lab)]) -> Vec<String> {
     faults
 }
 
-/// The smallest screen with the SQL console, if that hides a server or a part of the text. Only a recipe has pages.
+/// The smallest screen with psql, if that hides a server or a part of the text. A recipe may have pages, and so may a
+/// text without panels, where a terminal is the learner's only tool and keeps its rows.
 fn screen_that_the_console_covers(lab: &Lab) -> Option<String> {
     let mut view = View { size: SMALL, ..view() };
     view.sync_with_lesson(lab);
@@ -137,8 +138,9 @@ fn screen_that_the_console_covers(lab: &Lab) -> Option<String> {
     let (servers_before, was_cut, _) = draw(&view);
     press(&mut view, lab, Key::Char('i'));
     let (servers, is_cut, screen) = draw(&view);
-    let is_recipe = lab.shared.script.as_ref()?.displayed_text_step()?.is_recipe();
-    (servers < servers_before || (is_cut && !was_cut && !is_recipe)).then_some(screen)
+    let script = lab.shared.script.as_ref()?;
+    let may_have_pages = script.displayed_text_step()?.is_recipe() || script.disclosure().hides_panels;
+    (servers < servers_before || (is_cut && !was_cut && !may_have_pages)).then_some(screen)
 }
 
 #[test]
