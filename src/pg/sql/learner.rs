@@ -6,7 +6,7 @@
 
 use replab_scenario::is_setting_allowed;
 
-/// The schema `replab` comes before `pg_catalog`, so that a name finds the function of [`FUNCTIONS`].
+/// The schema `replab` comes before `pg_catalog`, so that a name finds the function of `FUNCTIONS`.
 pub const SEARCH_PATH: &str = "public, replab, pg_catalog";
 
 /// For each listed function that this server has, one of the same name in the schema `replab`, which calls it as a
