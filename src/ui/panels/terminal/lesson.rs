@@ -90,7 +90,10 @@ impl View {
 
     /// Whether the learner works in a terminal, or is about to.
     pub(crate) fn is_terminal_in_use(&self, model: Model) -> bool {
-        let Some(terminal) = self.current_terminal().filter(|_| self.focus == Panel::Console) else {
+        if self.focus != Panel::Console {
+            return false;
+        }
+        let Some(terminal) = self.current_terminal() else {
             return false;
         };
         let has_work = |script: &Script| {

@@ -121,7 +121,9 @@ pub(crate) fn describe_wait(wait: SessionWait, node: &NodeName, model: Model, th
             let can_name_standbys = model.write_target_name() == Some(node) && !hidden.hides_preparation;
             let (awaited, reason) = describe_awaited(model);
             if can_name_standbys && awaited != node.as_str() {
-                if let Some(reason) = reason.filter(|_| !hidden.hides_faults) {
+                if let Some(reason) = reason
+                    && !hidden.hides_faults
+                {
                     wordings.push(format!("the commit is waiting for {awaited}, {reason}"));
                 }
                 wordings.push(format!("the commit is waiting for {awaited}"));
