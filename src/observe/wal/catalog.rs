@@ -1,7 +1,7 @@
 //! Which table each file belongs to. It starts with a running server's catalogs, and follows the changes that the WAL
 //! makes to `pg_class`, `pg_namespace` and `pg_database`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use replab_model::escape_control_chars;
 use replab_pg::control::{DatabaseCatalog, Relation};
@@ -34,7 +34,7 @@ pub(super) enum Kind {
     Writes,
     /// `replab.items`, which both the lab's clients and the user change.
     SharedRows,
-    /// TOAST tables, the lab's bookkeeping, and the copy that a rewrite of a table fills.
+    /// TOAST tables, the lab's bookkeeping, and the copy that a rewrite of a table is filling.
     Ignored,
 }
 
@@ -53,6 +53,10 @@ pub(super) struct Catalog {
     /// The oid of each file's table.
     files: BTreeMap<File, u32>,
     tables: BTreeMap<(u32, u32), Relation>,
+    /// The files that a rewrite is filling. They belong to the rewritten table once the copy has been dropped.
+    copies: BTreeSet<File>,
+    /// Whether a change to a catalog couldn't be decoded, so that some names may be missing or outdated.
+    pub(super) has_missed_change: bool,
     /// The rows of the three catalogs that the WAL has shown, by page and item.
     rows: BTreeMap<(File, u32, u16), Vec<u8>>,
 }
@@ -92,7 +96,7 @@ impl Catalog {
 
     /// With its schema, if that is known.
     pub(super) fn table_name(&self, file: File) -> Option<String> {
-        let table = self.table_of(file).filter(|table| !is_rewrite(table))?;
+        let table = self.table_of(file)?;
         Some(match self.schema_name(file.database, table.schema) {
             Some(schema) => format!("{schema}.{}", table.name),
             None => table.name.clone(),
@@ -105,7 +109,7 @@ impl Catalog {
 
     pub(super) fn kind_of(&self, file: File) -> Kind {
         let oid = self.oid_of(file);
-        if oid.is_some_and(|oid| SELF_MAINTAINED.contains(&oid)) {
+        if self.copies.contains(&file) || oid.is_some_and(|oid| SELF_MAINTAINED.contains(&oid)) {
             return Kind::Ignored;
         }
         if file.database == 0 || oid.is_some_and(|oid| oid < FIRST_USER_OID) {
@@ -116,7 +120,7 @@ impl Catalog {
             return Kind::Table;
         };
         match (self.schema_name(file.database, table.schema), table.name.as_str()) {
-            _ if table.schema == PG_TOAST_SCHEMA || is_rewrite(table) => Kind::Ignored,
+            _ if table.schema == PG_TOAST_SCHEMA => Kind::Ignored,
             (Some("replab"), "writes") => Kind::Writes,
             (Some("replab"), "items") => Kind::SharedRows,
             (Some("replab"), "heartbeat" | "marker" | "changes" | "passed") | (Some("replab_exam"), _) => Kind::Ignored,
@@ -127,6 +131,7 @@ impl Catalog {
     /// A file with this number was created. The server whose catalogs were read may have another one.
     pub(super) fn forget_file(&mut self, file: File) {
         self.files.remove(&file);
+        self.copies.remove(&file);
     }
 
     fn is_followed(&self, block: &Block) -> bool {
@@ -152,10 +157,17 @@ impl Catalog {
             Change::Insert { item, .. } => {
                 let columns = self.store_row(&block, item, 0, None)?;
                 self.learn(file, &columns, true);
+                let (copy, _) = self.copy_described_by(file, &columns)?;
+                self.copies.insert(copy);
             }
             Change::Delete { item } => {
                 let columns = self.rows.get(&(file, block.number, item))?.clone();
                 self.learn(file, &columns, false);
+                // The update that gives a rewritten table its new file may only log the changed bytes. Dropping the copy
+                // comes right after it, and its row is always known.
+                let (copy, table) = self.copy_described_by(file, &columns)?;
+                self.copies.remove(&copy);
+                self.files.insert(copy, table);
             }
             Change::Update {
                 old_item,
@@ -180,6 +192,20 @@ impl Catalog {
         self.learn(update.file, &update.columns, true);
     }
 
+    /// If this row of a catalog is that of a rewrite's copy: its first file, and the oid of the rewritten table.
+    fn copy_described_by(&self, catalog: File, columns: &[u8]) -> Option<(File, u32)> {
+        if self.oid_of(catalog) != Some(PG_CLASS) {
+            return None;
+        }
+
+        let relation = parse_relation(columns)?;
+        let file = File {
+            database: catalog.database,
+            filenode: relation.oid,
+        };
+        Some((file, rewritten_table(&relation)?))
+    }
+
     /// Returns the columns of a record's new row. A record with an image of the page doesn't log the row again.
     fn store_row(&mut self, block: &Block, item: u16, flags: u8, old: Option<&[u8]>) -> Option<Vec<u8>> {
         let key = (block.file, block.number, item);
@@ -189,30 +215,17 @@ impl Catalog {
                 None => self.rows.remove(&key),
             };
         }
+        self.has_missed_change |= !self.rows.contains_key(&key);
         self.rows.get(&key).cloned()
     }
 
-    /// All three catalogs begin with an oid and a name. A name that is known already only changes if `replaces` is set.
+    /// A name that is known already only changes if `replaces` is set.
     fn learn(&mut self, file: File, columns: &[u8], replaces: bool) -> Option<()> {
-        let mut columns = Cursor(columns);
-        let oid = columns.u32()?;
-        let name = columns.take(NAME_BYTES)?.split(|byte| *byte == 0).next()?;
-        let name = escape_control_chars(&String::from_utf8_lossy(name));
-
+        let (oid, name) = parse_oid_and_name(&mut Cursor(columns))?;
         match self.oid_of(file)? {
             PG_DATABASE => insert(&mut self.databases, oid, name, replaces),
             PG_NAMESPACE => insert(&mut self.schemas, (file.database, oid), name, replaces),
-            _ => {
-                let schema = columns.u32()?;
-                columns.take(BYTES_BEFORE_FILENODE)?;
-                let relation = Relation {
-                    oid,
-                    filenode: columns.u32()?,
-                    schema,
-                    name,
-                };
-                self.add_relation(file.database, relation, replaces);
-            }
+            _ => self.add_relation(file.database, parse_relation(columns)?, replaces),
         }
         Some(())
     }
@@ -223,7 +236,12 @@ impl Catalog {
             filenode: relation.filenode,
         };
         // A rewrite ends by giving its copy the table's old file, whose rows still belong to the table.
-        insert(&mut self.files, file, relation.oid, !is_rewrite(&relation));
+        insert(
+            &mut self.files,
+            file,
+            relation.oid,
+            rewritten_table(&relation).is_none(),
+        );
         insert(&mut self.tables, (database, relation.oid), relation, replaces);
     }
 }
@@ -234,8 +252,29 @@ fn insert<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: V, replaces: bool)
     }
 }
 
-/// Whether this is the table that `ALTER TABLE`, `VACUUM FULL` or `REFRESH MATERIALIZED VIEW` copies rows into.
-fn is_rewrite(table: &Relation) -> bool {
-    let suffix = table.name.strip_prefix("pg_temp_");
-    suffix.is_some_and(|oid| oid.parse::<u32>().is_ok())
+/// All three catalogs begin with these two columns.
+fn parse_oid_and_name(columns: &mut Cursor) -> Option<(u32, String)> {
+    let oid = columns.u32()?;
+    let name = columns.take(NAME_BYTES)?.split(|byte| *byte == 0).next()?;
+    Some((oid, escape_control_chars(&String::from_utf8_lossy(name))))
+}
+
+/// Reads a row of `pg_class`.
+fn parse_relation(columns: &[u8]) -> Option<Relation> {
+    let mut columns = Cursor(columns);
+    let (oid, name) = parse_oid_and_name(&mut columns)?;
+    let schema = columns.u32()?;
+    columns.take(BYTES_BEFORE_FILENODE)?;
+    Some(Relation {
+        oid,
+        filenode: columns.u32()?,
+        schema,
+        name,
+    })
+}
+
+/// `ALTER TABLE`, `VACUUM FULL` and `REFRESH MATERIALIZED VIEW` copy the rows into a table that is named after the
+/// original's oid. None for any other table.
+fn rewritten_table(copy: &Relation) -> Option<u32> {
+    copy.name.strip_prefix("pg_temp_")?.parse().ok()
 }

@@ -346,7 +346,8 @@ impl Tally {
         tables
     }
 
-    /// Unless the scan `has_all_ddl` since the catalogs' own fork, their names may belong to other tables.
+    /// Unless the scan `has_all_ddl` since the catalogs' own fork, their names may belong to other tables. Some rows may
+    /// then have been taken for the lab's own.
     pub(super) fn finish(self, end: Lsn, has_all_ddl: bool) -> ScanResult {
         if self.is_overwritten {
             return ScanResult {
@@ -369,11 +370,12 @@ impl Tally {
             latest: self.latest.iter().map(listed).collect(),
             unlisted_times_us: self.unlisted_times_us.into(),
             client_writes: self.client_writes,
-            is_exact: !self.is_any_partial && !self.has_unread_database,
+            is_exact: has_all_ddl && !self.is_any_partial && !self.has_unread_database,
             unlogged_tables: self.unlogged_tables,
         };
+        let lacks_name = count.tables.iter().any(|table| table.table.is_none());
         ScanResult {
-            needs_earlier_wal: self.is_any_partial || count.tables.iter().any(|table| table.table.is_none()),
+            needs_earlier_wal: self.is_any_partial || self.catalog.has_missed_change || lacks_name,
             wal: CountedWal { count, end },
         }
     }
