@@ -59,6 +59,7 @@ async fn diff(bench: &mut Bench) -> Run<()> {
         },
         readers: None,
         disk_floor: 0,
+        dump_directory: None,
         old_rules: None,
     };
     let key = TemplateKey::load_or_create(dir.path())?;

@@ -194,6 +194,7 @@ impl Fixture {
             read_only: false,
             readers: None,
             disk_floor: 0,
+            dump_directory: None,
             old_rules: None,
             writer: WriterPlan {
                 clients: 4,

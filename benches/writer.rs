@@ -162,6 +162,7 @@ async fn update_ledger(mut inbox: mpsc::Receiver<Msg>, acked_tx: watch::Sender<u
     let opening = LabConfig {
         readers: None,
         disk_floor: 0,
+        dump_directory: None,
         old_rules: None,
         lab: "00000000".to_owned(),
         runtime: "process".to_owned(),

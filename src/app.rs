@@ -11,7 +11,7 @@ use cmd::homework::{AutomaticHandIns, OpenHandIn};
 use cmd::{
     chaos, check, class, clean, course, doctor, eject, exam, export, list, man, notes, price, replay, run, send, testdb,
 };
-use color_eyre::eyre::{Result, eyre};
+use color_eyre::eyre::{Result, WrapErr as _, eyre};
 use futures_util::FutureExt as _;
 use headless::RunMode;
 use lab_spec::{LabSpec, Purpose};
@@ -23,11 +23,12 @@ use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::patroni::{CANNOT_BE_KEPT, PatroniPlan};
 use replab_model::cluster::work::readers::ReaderPlan;
 use replab_model::lessons::script::Script;
-use replab_model::{LabStage, POSTGRES};
+use replab_model::{Lab, LabStage, POSTGRES};
 use replab_pg::versions;
 use replab_relay::helper;
 use replab_report::Report;
 use replab_runtime::AnyRuntime;
+use replab_runtime::dumps;
 use replab_scenario::{Edition, LoadError};
 use replab_ui::input::keys::{self, QuitMode};
 use session::LabSession;
@@ -549,6 +550,24 @@ impl Launch<'_> {
     }
 }
 
+/// Removes the dumps that go with the lab, and names the others.
+fn close_dumps(lab: &Lab, mode: &RunMode) -> Result<()> {
+    if !mode.quiet {
+        for file in lab.shared.dumps.kept_files() {
+            // The terminal may be gone.
+            let _ = print::print_message(&format!(
+                "rows that a repair has discarded are saved in {}",
+                file.quoted_path()
+            ));
+        }
+    }
+
+    match lab.shared.temporary_dump_directory() {
+        Some(directory) => dumps::remove_temporary(&dumps::expand(&directory)).wrap_err("can't remove the lab's dumps"),
+        None => Ok(()),
+    }
+}
+
 /// Runs a lab. A panic unwinds past the code that closes it, so the lab is removed here.
 async fn remove_lab_on_panic(
     context: &Arc<Context>,
@@ -619,7 +638,7 @@ async fn close_lab(mut session: LabSession, keep_servers: bool, report: &Report,
         let text: String = lines.iter().map(|line| format!("{line}\n")).collect();
         Ok(print::print(&text)?)
     };
-    let closed = closing.await;
+    let closed = closing.await.and(close_dumps(&lab, mode));
     // Removing the servers may have freed the space that a hand-in needs.
     let recording_error = recorder.and_then(Recorder::finish);
 

@@ -45,6 +45,7 @@ pub fn open(
         read_only: false,
         readers: None,
         disk_floor: 0,
+        dump_directory: None,
         old_rules: None,
         writer,
     };

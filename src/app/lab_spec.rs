@@ -6,8 +6,10 @@ use std::path::PathBuf;
 
 use replab_model::cluster::messages::{LabConfig, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::work::dumps::DumpDirectory;
 use replab_model::cluster::work::readers::ReaderPlan;
 use replab_model::lessons::script::{ScreenWait, Script};
+use replab_runtime::dumps;
 use replab_runtime::hash::{FNV_BASIS, fnv};
 use replab_scenario::{Edition, LoadError, SHIPPED, Scenario};
 
@@ -15,6 +17,7 @@ use crate::app::cmd::homework::AutomaticHandIns;
 use crate::app::cmd::{chaos, exam, testdb};
 use crate::app::headless::RunMode;
 use crate::app::lesson_file::LessonFile;
+use crate::app::paths;
 use crate::app::progress;
 use crate::app::recorder::RecordingTarget;
 use crate::app::setup::{RuntimeInfo, RuntimeNeeds};
@@ -192,6 +195,10 @@ impl LabSpec {
             writer: self.writer.clone(),
             readers: self.readers.clone(),
             disk_floor: common.disk_floor,
+            dump_directory: paths::dumps_dir().ok().map(|directory| DumpDirectory {
+                path: dumps::abbreviate(&directory),
+                is_throwaway: !matches!(self.purpose, Purpose::Learning),
+            }),
             old_rules: None,
         }
     }

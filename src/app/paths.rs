@@ -40,6 +40,11 @@ pub fn sockets_dir() -> Result<PathBuf> {
     Ok(xdg_base_dirs()?.state.join("run"))
 }
 
+/// The directory for the rows that repairs have discarded.
+pub fn dumps_dir() -> Result<PathBuf> {
+    Ok(xdg_base_dirs()?.state.join("dumps"))
+}
+
 /// The directory for the output of examined programs.
 pub fn exam_outputs_dir() -> Result<PathBuf> {
     Ok(xdg_base_dirs()?.state.join("exams"))

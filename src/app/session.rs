@@ -449,6 +449,16 @@ impl LabSession {
                 let context = Arc::clone(&self.context);
                 tokio::spawn(replab_drive::count_transactions_in_background(context, request));
             }
+            Effect::ListUnloggedTables(node) => {
+                tokio::spawn(replab_drive::list_emptied_tables(Arc::clone(&self.context), node));
+            }
+            Effect::CheckRows(sides, pair) => {
+                tokio::spawn(replab_drive::check_rows_in_background(
+                    Arc::clone(&self.context),
+                    sides,
+                    pair,
+                ));
+            }
             Effect::Query(run, query) => {
                 let context = Arc::clone(&self.context);
                 tokio::spawn(replab_drive::answer_goal_query(context, run, query));

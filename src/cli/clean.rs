@@ -14,4 +14,7 @@ pub struct CleanArgs {
     /// Also remove kept and running labs, including other users', cached templates and fetched PostgreSQL programs.
     #[arg(long)]
     pub all: bool,
+    /// Also remove the files in which repairs have saved your rows. Nothing else removes them.
+    #[arg(long)]
+    pub dumps: bool,
 }

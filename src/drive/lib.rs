@@ -19,6 +19,7 @@ mod archive;
 mod compare;
 mod context;
 mod data_directory;
+mod dump;
 mod goal_query;
 mod halts;
 mod handover;
@@ -62,12 +63,13 @@ pub use marked_write::spawn_search_for_write;
 use member::rejoin::{self, Rejoin};
 use operation::Operation;
 pub use repair_check::{run_experiment, save_baseline};
+pub use shared_rows::published::check_rows_in_background;
 pub use shell::activity::ShellActivity;
 pub use shell::locks::watch_locks;
 pub use shell::psql::{open_psql, psql_banner};
 pub use shell::{open_shell, shell_banner};
 use subscriptions::ddl::Ddl;
-pub use wal_count::count_transactions_in_background;
+pub use wal_count::{count_transactions_in_background, list_emptied_tables};
 pub use watch::spawn_watch;
 pub use workload::DRAIN_TIMEOUT;
 
@@ -147,6 +149,11 @@ async fn execute(op: &Operation, action: &Action) -> ActionResult {
             Box::pin(execute(op, action)).await
         }
 
+        Action::AfterDump(dump, action) => {
+            boxed(|| dump::save_server(op, dump)).await?;
+            Box::pin(execute(op, action)).await
+        }
+
         Action::Follow { standby, upstream } => member::follow_upstream(op, standby, upstream).await,
         Action::FollowAll { standbys, upstream } => member::make_standbys_follow(op, standbys, upstream).await,
         Action::Rejoin {
@@ -183,7 +190,12 @@ async fn execute(op: &Operation, action: &Action) -> ActionResult {
         Action::Contend(pair) => shared_rows::write_contending_updates(op, pair)
             .await
             .map(OpOutput::Contended),
-        Action::Rehearse { pair, nodes, policy } => shared_rows::rehearse_all_conflicts(op, pair, nodes, *policy).await,
+        Action::Rehearse {
+            pair,
+            nodes,
+            policy,
+            dump,
+        } => shared_rows::rehearse_all_conflicts(op, pair, nodes, *policy, dump).await,
         Action::ThenCompareOthers {
             action,
             pairs,
@@ -193,7 +205,7 @@ async fn execute(op: &Operation, action: &Action) -> ActionResult {
             let output = boxed(|| execute(op, action)).await?;
             Ok(boxed(|| shared_rows::others::compare(op, output, pairs, tables.as_deref(), *can_compare)).await)
         }
-        Action::Diff(pair, None) => shared_rows::diff_items(op, pair).await,
+        Action::Diff(pair, None) => boxed(|| shared_rows::published::diff_all(op, pair)).await,
         Action::Diff(pair, Some(tables)) => shared_rows::diff::diff_tables(op, &pair.nodes, tables)
             .await
             .map(OpOutput::Diffed),
@@ -201,12 +213,14 @@ async fn execute(op: &Operation, action: &Action) -> ActionResult {
             pair,
             keep,
             table: None,
-        } => shared_rows::resolve_items(op, pair, *keep).await,
+            dump,
+        } => shared_rows::resolve_items(op, pair, *keep, dump).await,
         Action::Resolve {
             pair,
             keep,
             table: Some(tables),
-        } => shared_rows::resolve_tables(op, pair, *keep, tables).await,
+            dump,
+        } => shared_rows::resolve_tables(op, pair, *keep, tables, dump).await,
 
         Action::Join(subscriptions, policy) => {
             subscriptions::subscribe_running_groups(op, subscriptions, *policy).await

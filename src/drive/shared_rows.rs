@@ -4,6 +4,7 @@ pub(crate) mod diff;
 pub(crate) mod hold;
 pub(crate) mod markers;
 pub(crate) mod others;
+pub(crate) mod published;
 mod resolve;
 pub(crate) mod tables;
 
@@ -19,6 +20,7 @@ use replab_model::cluster::primaries::row_changes::ContentionResult;
 use replab_model::cluster::primaries::shared_rows::{
     ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult, ITEMS, ReplicationPair, RowDifference, SharedRow,
 };
+use replab_model::cluster::work::dumps::DumpRequest;
 use replab_pg::control::Control;
 use replab_pg::sql::shared_rows;
 use resolve::Repair;
@@ -189,13 +191,19 @@ pub(crate) async fn rehearse_all_conflicts(
     pair: &ReplicationPair,
     nodes: &[NodeName],
     original_policy: ConflictPolicy,
+    dump: &DumpRequest,
 ) -> ActionResult {
-    let outcome = provoke_under_each_policy(op, pair, nodes).await;
+    let outcome = provoke_under_each_policy(op, pair, nodes, dump).await;
     subscriptions::set_conflict_policy(op, nodes, original_policy).await?;
     outcome
 }
 
-async fn provoke_under_each_policy(op: &Operation, pair: &ReplicationPair, nodes: &[NodeName]) -> ActionResult {
+async fn provoke_under_each_policy(
+    op: &Operation,
+    pair: &ReplicationPair,
+    nodes: &[NodeName],
+    dump: &DumpRequest,
+) -> ActionResult {
     let mut conflicts = Vec::new();
     let mut contests = Vec::new();
     for policy in ConflictPolicy::ALL {
@@ -203,14 +211,14 @@ async fn provoke_under_each_policy(op: &Operation, pair: &ReplicationPair, nodes
         for kind in ConflictKind::ALL {
             let outcome = provoke_conflict(op, kind, pair).await?;
             if !outcome.copies.has_converged() {
-                resolve_items(op, pair, 0).await?;
+                resolve_items(op, pair, 0, dump).await?;
             }
             conflicts.push((policy, kind, outcome));
         }
 
         let contest = write_contending_updates(op, pair).await?;
         if !contest.copies.has_converged() {
-            resolve_items(op, pair, 0).await?;
+            resolve_items(op, pair, 0, dump).await?;
         }
 
         contests.push((policy, contest));
@@ -290,16 +298,6 @@ async fn report_conflict_counters(lab: &Context, pair: &ReplicationPair, counter
         lab.report_observation(node, NodeObservation::Subscriptions(found.clone()))
             .await;
     }
-}
-
-/// Compares the two copies once everything has arrived, or can't arrive.
-pub(crate) async fn diff_items(op: &Operation, pair: &ReplicationPair) -> ActionResult {
-    let sides = peer_servers_of(&op.lab, pair)?;
-    let before = read_conflict_counters(&sides).await?;
-    for side in &sides {
-        op.steps.record_sql(side.name, shared_rows::ALL);
-    }
-    Ok(OpOutput::Diffed(compare_item_copies(&op.lab, pair, &before).await?))
 }
 
 /// Reads both copies until each row is known to be equal or not.
@@ -402,7 +400,12 @@ async fn wait_which_writes_arrive(sides: &PeerServers<'_>, before: &Counters) ->
 }
 
 /// Gives both sides the items of the side with the index `keep`, even if these rows have stopped replication.
-pub(crate) async fn resolve_items(op: &Operation, pair: &ReplicationPair, keep: usize) -> ActionResult {
+pub(crate) async fn resolve_items(
+    op: &Operation,
+    pair: &ReplicationPair,
+    keep: usize,
+    dump: &DumpRequest,
+) -> ActionResult {
     let lab = &op.lab;
     let sides = peer_servers_of(&op.lab, pair)?;
     let mut copies = compare_item_copies(lab, pair, &read_conflict_counters(&sides).await?).await?;
@@ -414,6 +417,7 @@ pub(crate) async fn resolve_items(op: &Operation, pair: &ReplicationPair, keep: 
             keep,
             selection: ITEMS,
             is_blocked,
+            dump,
         };
         let notes = repair.run().await?;
 
@@ -433,6 +437,7 @@ pub(crate) async fn resolve_tables(
     pair: &ReplicationPair,
     keep: usize,
     selection: &str,
+    dump: &DumpRequest,
 ) -> ActionResult {
     let repair = Repair {
         op,
@@ -440,6 +445,7 @@ pub(crate) async fn resolve_tables(
         keep,
         selection,
         is_blocked: false,
+        dump,
     };
     let notes = repair.run().await?;
 

@@ -7,7 +7,8 @@ use futures_util::future::{join_all, try_join};
 use replab_model::NodeName;
 use replab_model::cluster::archive::segment::{SEGMENT_BYTES, Segment};
 use replab_model::cluster::failover::wal_counts::{CountedWal, WalRange, WalReading, WalRequest, WalWork};
-use replab_model::cluster::nodes::sample::NodeObservation;
+use replab_model::cluster::messages::Msg;
+use replab_model::cluster::nodes::sample::{NodeObservation, Observation};
 use replab_model::vocabulary::text::joined;
 use replab_observe::wal::{Scan, ScanPlan, ScanResult};
 use replab_pg::versions::major_of;
@@ -34,6 +35,18 @@ pub async fn count_transactions_in_background(lab: Arc<Context>, request: WalReq
         .await;
 }
 
+/// Answers `Effect::ListUnloggedTables`. If that fails, the server is down again, and its next recovery repeats this.
+pub async fn list_emptied_tables(lab: Arc<Context>, node: NodeName) {
+    let list = async {
+        let control = lab.control_connection(&node).ok()?;
+        control.with_long_timeout().unlogged_tables().await.ok()
+    };
+    if let Some(Some(tables)) = lab.shutdown.run_until_cancelled(list).await {
+        let observation = Observation::Node(node, NodeObservation::EmptiedTables(tables));
+        lab.send_to_model(Msg::Observed(observation)).await;
+    }
+}
+
 /// Does the counting that is a part of a command.
 pub(crate) async fn run(op: &Operation, work: &WalWork) {
     join_all(work.requests.iter().map(|request| count_transactions(&op.lab, request))).await;
@@ -43,7 +56,7 @@ pub(crate) async fn run(op: &Operation, work: &WalWork) {
 }
 
 /// Reads the ranges, and reports their counts to the model.
-async fn count_transactions(lab: &Context, request: &WalRequest) {
+pub(crate) async fn count_transactions(lab: &Context, request: &WalRequest) -> WalReading {
     let started = Instant::now();
     let mut reading = WalReading {
         was_server_up: lab.runtime.is_up(&request.node).await.unwrap_or(true),
@@ -57,8 +70,9 @@ async fn count_transactions(lab: &Context, request: &WalRequest) {
     }
 
     reading.took_us = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
-    let observation = NodeObservation::Wal(Box::new(reading));
+    let observation = NodeObservation::Wal(Box::new(reading.clone()));
     lab.report_observation(&request.node, observation).await;
+    reading
 }
 
 async fn count_range(lab: &Context, request: &WalRequest, range: &WalRange) -> Result<CountedWal> {

@@ -20,6 +20,7 @@ pub(crate) mod member;
 mod node;
 mod patroni;
 mod region;
+mod repair_effect;
 pub(crate) mod requests;
 mod restore;
 mod role_changes;

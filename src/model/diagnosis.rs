@@ -10,9 +10,10 @@
 //! - The level is *problem* if something isn't working now, and *warning* if it works but is at risk.
 //! - A `Cause` is the reason for a symptom, such as a logged error, a link fault or a command in progress.
 //! - A `Finding` combines a symptom and its cause with a *subject*: a node, or a part of it such as a slot.
-//! - A `Diagnosis` is a finding that `explanation` has put into words, with the evidence and the next step.
-//! - *Advice* is the lab command for that step. `advice` chooses and validates it, for both `why` and the key line.
-//!   If a server has writes that the primary lacks, `repairs` first decides which of the two to keep.
+//! - An `Analysis` explains a finding's cause, and names the usual fix for it.
+//! - A `Plan` is that fix, adapted to the cluster, as typed steps. *Advice* is its lab command, which `advice` chooses and
+//!   validates. If a server has writes that the primary lacks, `repairs` decides which of the two to keep.
+//! - A `Diagnosis` is an analysis and its plan, which `explanation` has put into words.
 //!
 //! # The life of a finding
 //!
@@ -41,6 +42,7 @@
 //! instead, the symptom is the same, but the cause is `Cause::Logged`, and `why s1` quotes the error.
 
 mod advice;
+pub mod analysis;
 pub mod clients;
 pub mod explanation;
 pub mod findings;
@@ -51,6 +53,7 @@ mod known_fixes;
 pub(crate) mod old_errors;
 mod patroni;
 mod patroni_advice;
+pub mod plan;
 mod refused_backup;
 pub mod repairs;
 mod repointing;

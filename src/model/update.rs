@@ -78,13 +78,17 @@ fn dispatch(lab: &mut Lab, msg: Msg, submitted: &mut Option<Submitted>) -> Vec<E
         }
         Msg::Watched(id, answers) => watch::on_answers(lab, id, answers),
         Msg::Found(id, node, is_found) => marked_write::on_answer(lab, id, node, is_found),
+        Msg::RowsChecked(sides, progress) => {
+            lab.shared.on_check_progress(&sides, progress);
+            Vec::new()
+        }
         Msg::Play(key) => playing::handle_playback_key(lab, key),
         Msg::Resume(bookmark) => playing::resume_at_bookmark(lab, &bookmark),
         Msg::Queried(run, answer) => playing::on_goal_answer(lab, run, answer),
         Msg::WatchRead(asked_at, read) => playing::on_watch_read(lab, asked_at, &read),
         Msg::Revise(_) | Msg::Slept(_) => Vec::new(),
         Msg::ShellOpened => {
-            lab.shared.record_other_writer();
+            lab.shared.record_users_access();
             playing::on_shell_opened(lab)
         }
         Msg::Psql(connection, event) => psql::on_event(lab, connection, event),
@@ -182,6 +186,8 @@ fn follow_changes(lab: &mut Lab, rate: MessageRate, mut effects: Vec<Effect>) ->
         effects.extend(client_limit::limit_clients(lab));
         effects.extend(lab.for_each_group(read_routing::route_reads));
         effects.extend(marked_write::follow(lab));
+        effects.extend(lab.shared.check_rows());
+        effects.extend(lab.for_each_group(|model| model.follow_crash()));
     }
 
     if rate == MessageRate::Tick {
@@ -290,6 +296,10 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
             member::report_stranded_rows(model, id, &only);
             Vec::new()
         }
+        Msg::Reached(_, Milestone::Dumped(node, result)) => {
+            model.shared.record_dump(&node, result);
+            Vec::new()
+        }
         Msg::Reached(id, Milestone::Sending(pid)) => {
             if let Some(statement) = model.shared.statement_mut(id) {
                 statement.pid = Some(pid);
@@ -346,6 +356,7 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         Msg::Open(_)
         | Msg::Watched(..)
         | Msg::Found(..)
+        | Msg::RowsChecked(..)
         | Msg::Command(..)
         | Msg::Play(_)
         | Msg::Resume(_)

@@ -126,6 +126,55 @@ pub fn superuser_password_file(passwords: &Passwords) -> std::io::Result<NodeFil
     ))
 }
 
+/// Prints all databases of a node's running server as SQL, without any password.
+pub const DUMP_SERVER: &str = "pg_dumpall --no-role-passwords --no-subscriptions --lock-wait-timeout=20s";
+
+/// The same for a server that is down. It starts a copy, which ends with the script.
+///
+/// The copy has a configuration of its own, because the server's may be broken: it neither listens on TCP, nor archives,
+/// nor subscribes. Without `standby.signal`, it replays all of its WAL. Links are followed, so that it never writes to the
+/// server's tablespaces or WAL. From PostgreSQL 18 on, replication origins have their own limit.
+///
+/// Its empty directories stay, because fuse-overlayfs may take a new file for a directory that was deleted.
+pub fn dump_copy_script(has_origin_limit: bool) -> String {
+    let origins = if has_origin_limit {
+        "max_active_replication_origins = 100"
+    } else {
+        ""
+    };
+    format!(
+        r#"server=
+copy=$(mktemp -d "$HOME/.dump.XXXXXX") && sockets=$(mktemp -d) || exit
+trap '[ -z "$server" ] || {{ kill -QUIT $server; wait; }} 2>/dev/null; find "$copy" ! -type d -delete; rm -rf "$sockets"' EXIT
+trap 'exit 1' HUP INT TERM PIPE
+cp -RL "$PGDATA/." "$copy" && chmod 700 "$copy" && cd "$copy" || exit
+rm -f ./*.signal recovery.conf postmaster.pid postgresql.auto.conf
+echo 'local all all trust' >pg_hba.conf
+: >pg_ident.conf
+cat >postgresql.conf <<END || exit
+listen_addresses = ''
+unix_socket_directories = '$sockets'
+fsync = off
+autovacuum = off
+shared_buffers = 16MB
+max_locks_per_transaction = 1024
+max_prepared_transactions = 100
+wal_level = logical
+max_replication_slots = 100
+max_logical_replication_workers = 0
+log_line_prefix = ''
+{origins}
+END
+LC_ALL=C postgres -D "$copy" >server.log 2>&1 &
+server=$!
+until pg_isready -q -h "$sockets"; do
+  kill -0 $server 2>/dev/null || {{ grep -E 'FATAL|PANIC|postgres:' server.log | grep -v 'system is' >&2; exit 1; }}
+  sleep 0.05
+done
+{DUMP_SERVER} -h "$sockets""#
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -55,6 +55,7 @@ impl Report {
                 exact: count.is_exact,
                 tables: count.tables,
             }),
+            loss_checks: model.loss_statuses_of_changes(),
             faults: model.fault_log.iter().map(fault_report).collect(),
             status: nodes_with_findings(model),
             timelines: model
@@ -147,6 +148,7 @@ impl Report {
             losses: losses.collect::<Vec<_>>().join("; "),
             writes: groups.iter().map(|r| r.writes).fold(WriteTotals::default(), sum),
             lost_transactions: sum_transactions(&groups),
+            loss_checks: lab.loss_statuses(),
             outdated: groups
                 .iter()
                 .find_map(|r| Some(prefix_with_group(r, r.outdated.as_ref()?))),

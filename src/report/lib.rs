@@ -22,6 +22,7 @@ use replab_model::cluster::failover::transactions::TableChanges;
 use replab_model::cluster::primaries::row_gaps::UndeliveredRows;
 use replab_model::cluster::work::comparison::ComparisonTable;
 use replab_model::cluster::work::ledger::WriteIds;
+use replab_model::cluster::work::loss_status::LossStatus;
 use replab_model::diagnosis::status::NodeStatus;
 use serde::{Deserialize, Serialize};
 
@@ -72,6 +73,9 @@ pub struct Report {
     /// The other committed transactions that the primary lacks; none if they weren't counted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_transactions: Option<TransactionsReport>,
+    /// What each change of the primary has lost, and whether each pair of primaries has the same rows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub loss_checks: Vec<LossStatus>,
     /// The rows that one primary had at the last reading, and that will never reach another.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undelivered: Vec<UndeliveredRows>,

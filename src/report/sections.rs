@@ -6,6 +6,7 @@ use replab_model::cluster::failover::transactions::TableChanges;
 use replab_model::cluster::journal::{JournalEntry, Tone};
 use replab_model::cluster::work::comparison::{ComparisonCase, ComparisonTable};
 use replab_model::cluster::work::ledger;
+use replab_model::cluster::work::loss_status::{LossState, LossStatus};
 use replab_model::cluster::work::readers::ReadStats;
 use replab_model::cluster::work::verdict::{Verdict, Verification};
 use replab_model::lessons::script::{Script, Step, StepKind};
@@ -150,6 +151,7 @@ fn all_sections(report: &Report, lab: &Lab) -> Vec<ReportSection> {
     sections.extend(lab.shared.comparisons.iter().map(comparison_section));
 
     sections.extend([
+        losses_section(report),
         status_section(report),
         nodes_section(report),
         handovers_section(report),
@@ -172,7 +174,10 @@ fn all_sections(report: &Report, lab: &Lab) -> Vec<ReportSection> {
 
 /// The verdicts of all groups in one line, with the colour of the worst.
 fn lab_durability_verdict(lab: &Lab) -> (Tone, String) {
-    let (tones, texts): (Vec<Tone>, Vec<String>) = lab.iter().map(group_durability_verdict).unzip();
+    let (mut tones, texts): (Vec<Tone>, Vec<String>) = lab.iter().map(group_durability_verdict).unzip();
+    if lab.loss_statuses().iter().any(|loss| loss.state != LossState::Nothing) {
+        tones.push(Tone::Warn);
+    }
     let worst = [Tone::Bad, Tone::Warn]
         .into_iter()
         .find(|tone| tones.contains(tone))
@@ -386,8 +391,7 @@ fn title_with_group_name(title: &str, model: Model) -> String {
         .map_or(title.to_owned(), |group| format!("{title} of group {group}"))
 }
 
-/// The counts of one group's writes. Only those on no node are called lost: those that the primary lacks may still be
-/// on a node that wasn't read.
+/// The counts of one group's writes.
 fn writes_section(report: &Report, model: Model) -> ReportSection {
     let w = &report.writes;
     let mut all = vec![
@@ -396,14 +400,14 @@ fn writes_section(report: &Report, model: Model) -> ReportSection {
         ("acknowledged with a warning", w.acked_with_warning, Tone::Warn),
         ("failed", w.failed, Tone::Plain),
         ("without an answer", w.unknown, Tone::Warn),
-        ("acknowledged, not on the primary", w.lost, Tone::Warn),
+        ("lost: acknowledged, not on the primary", w.lost, Tone::Bad),
         ("of those, still on another node", w.stranded, Tone::Warn),
     ];
 
     if let Some(verification) = &model.verification
         && let Some(lost) = verification.count_writes_on_no_node()
     {
-        all.push(("of those, lost, on no node", lost, Tone::Bad));
+        all.push(("of those, on no node", lost, Tone::Bad));
     }
 
     let row = |(name, count, tone): (&str, u64, Tone)| {
@@ -494,6 +498,18 @@ fn comparison_section(table: &ComparisonTable) -> ReportSection {
         .chain(columns.iter().map(|column| column.description()))
         .collect();
     section(&format!("Compared: {}", table.subject.description()), &head, rows)
+}
+
+fn losses_section(report: &Report) -> ReportSection {
+    let row = |loss: &LossStatus| {
+        let tone = match loss.state {
+            LossState::Nothing => Tone::Plain,
+            LossState::Counting | LossState::Unknown => Tone::Warn,
+            LossState::Lost => Tone::Bad,
+        };
+        ReportRow::new(tone, [&loss.summary])
+    };
+    section("Losses", &[""], report.loss_checks.iter().map(row))
 }
 
 fn status_section(report: &Report) -> ReportSection {

@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 
 mod any;
 pub mod docker;
+pub mod dumps;
 mod events;
 pub mod hash;
 pub mod install;
@@ -137,7 +138,7 @@ impl Owner {
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Leftover {
     /// "container", "network", "volume", "template image", "image build", "ssh socket", "folder", "process tree",
-    /// "template" or "programs".
+    /// "template", "programs", "dump" or "temporary dumps".
     pub kind: String,
     /// The exact id or path, which `remove` inspects again before it acts.
     pub id: String,

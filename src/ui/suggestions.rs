@@ -61,8 +61,8 @@ pub struct Suggestions {
     closed_at_entry: Option<usize>,
     /// The number of the first journal entry after the previous one's effect.
     first_entry: usize,
-    /// How many troubles the lab had when the closing text appeared.
-    troubles_at_closing: usize,
+    /// How many of the lab's present troubles the suggestions themselves have caused. Any further one outranks them.
+    own_troubles: usize,
     /// The next repair, while none of the list is shown.
     repair: Option<Suggestion>,
 }
@@ -81,7 +81,7 @@ impl Suggestions {
             is_closing_true: false,
             closed_at_entry: None,
             first_entry: 0,
-            troubles_at_closing: 0,
+            own_troubles: 0,
             repair: None,
         }
     }
@@ -103,6 +103,14 @@ impl Suggestions {
     /// Moves on if the current suggestion is done, or no longer makes sense. They start over when the lab is reset.
     pub fn follow(&mut self, lab: &Lab) {
         let shared = &lab.shared;
+        let troubles = count_troubles(lab.first_group());
+        let is_own_doing = self.is_done() || self.current().is_some_and(|current| is_in_progress(current, lab));
+        self.own_troubles = if is_own_doing {
+            troubles
+        } else {
+            troubles.min(self.own_troubles)
+        };
+
         if shared.is_resetting() {
             self.show(0);
             self.first_open = 0;
@@ -124,11 +132,12 @@ impl Suggestions {
             .is_some_and(|current| self.has_taken_effect(current, lab))
         {
             self.seen_at = Some(shared.now);
+            self.own_troubles = troubles;
             self.first_open = self.at + 1;
             self.first_entry = shared.journal.total_entries_written();
         } else if self.current().is_some_and(|current| is_in_progress(current, lab)) {
             self.outdated_since = None;
-        } else if self.current().is_none_or(|current| makes_sense(current, lab))
+        } else if self.current().is_none_or(|current| self.makes_sense(current, lab))
             || shared.now.ms_since(*self.outdated_since.get_or_insert(shared.now)) >= GRACE_MS
         {
             self.show_first_that_fits(lab);
@@ -143,14 +152,13 @@ impl Suggestions {
 
     fn show_first_that_fits(&mut self, lab: &Lab) {
         let mut open = self.list.iter().enumerate().skip(self.first_open);
-        let found = open.find(|(_, one)| makes_sense(one, lab) && !self.has_taken_effect(one, lab));
+        let found = open.find(|(_, one)| self.makes_sense(one, lab) && !self.has_taken_effect(one, lab));
         self.show(found.map_or(self.list.len(), |(index, _)| index));
         self.is_closing_true = all_hold(&self.closing_needs, lab);
 
         let model = lab.first_group();
         if self.current().is_none() && self.is_closing_true && self.closed_at_entry.is_none() {
             self.closed_at_entry = Some(lab.shared.journal.total_entries_written());
-            self.troubles_at_closing = model.troubles().len();
         }
 
         if self.current().is_some() || self.is_closing(model) {
@@ -164,7 +172,7 @@ impl Suggestions {
 
     /// Whether the closing text is due. The last suggestion may leave a fault on purpose, for that text to refer to.
     pub fn is_closing(&self, model: Model) -> bool {
-        self.is_closing_true && !self.has_moved_on(model) && model.troubles().len() <= self.troubles_at_closing
+        self.is_closing_true && !self.has_moved_on(model) && count_troubles(model) <= self.own_troubles
     }
 
     /// Whether the user has given a command since the closing text appeared.
@@ -187,6 +195,24 @@ impl Suggestions {
         }
     }
 
+    fn makes_sense(&self, suggestion: &Suggestion, lab: &Lab) -> bool {
+        let has_failed = lab.iter().any(|model| model.has_just_failed(&suggestion.command));
+        if has_failed || !all_hold(&suggestion.needs, lab) || !would_accept(lab, &suggestion.command) {
+            return false;
+        }
+
+        // The lab's advice knows about elections, other faults and the user's own rows, and a list doesn't.
+        let (worst, situation) = lab.situation(0);
+        let is_off_script = way_out::is_emergency(&situation)
+            || count_troubles(worst) > self.own_troubles
+            || lab.iter().any(|model| model.holder_of_users_rows().is_some());
+        let is_advised = || {
+            let advice = way_out::advice(lab).into_iter().next();
+            advice.is_some_and(|(_, command)| is_suggested(command.split_group().1, suggestion, lab))
+        };
+        !is_off_script || is_advised()
+    }
+
     fn has_taken_effect(&self, suggestion: &Suggestion, lab: &Lab) -> bool {
         if suggestion.until.is_empty() {
             let entries = lab.shared.journal.entries_since(self.first_entry);
@@ -207,14 +233,8 @@ fn finished_command(entry: &JournalEntry) -> Option<&Command> {
     }
 }
 
-fn makes_sense(suggestion: &Suggestion, lab: &Lab) -> bool {
-    // Only the repairs know what to do with the user's own rows.
-    let has_rows_at_stake = lab.iter().any(|model| model.holder_of_users_rows().is_some());
-    if has_rows_at_stake && suggestion.command != Command::VERIFY {
-        return false;
-    }
-    let has_failed = lab.iter().any(|model| model.has_just_failed(&suggestion.command));
-    !has_failed && all_hold(&suggestion.needs, lab) && would_accept(lab, &suggestion.command)
+fn count_troubles(model: Model) -> usize {
+    model.troubles().iter().filter(|trouble| !trouble.is_warning()).count()
 }
 
 fn is_in_progress(suggestion: &Suggestion, lab: &Lab) -> bool {

@@ -365,9 +365,21 @@ pub(super) fn draw_text_window<'a>(
     theme: &Theme,
     lines: impl FnOnce(usize) -> Vec<Line<'a>>,
 ) {
+    let max_size = (max_width, buf.area.height.saturating_sub(4));
+    draw_text_window_within(buf, (max_size, title, footer), first_line, theme, lines);
+}
+
+/// The same, with a limit on the height that may be the whole screen's.
+pub(super) fn draw_text_window_within<'a>(
+    buf: &mut Buffer,
+    (max_size, title, footer): ((u16, u16), &str, &str),
+    first_line: usize,
+    theme: &Theme,
+    lines: impl FnOnce(usize) -> Vec<Line<'a>>,
+) {
     // The frame takes two rows, and with its margins four columns. The title and the footer have wider margins.
     const MARGIN: usize = 4;
-    let largest = centred_area(buf.area, (max_width, buf.area.height.saturating_sub(4)));
+    let largest = centred_area(buf.area, max_size);
     let lines = lines(usize::from(largest.width).saturating_sub(MARGIN));
     let frame_width = prose::width(title).max(prose::width(footer)) + 2;
     let width = lines.iter().map(Line::width).fold(frame_width, usize::max) + MARGIN;

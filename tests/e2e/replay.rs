@@ -178,6 +178,7 @@ fn hostile() -> Vec<Vec<u8>> {
         writer: WriterPlan::default(),
         readers: None,
         disk_floor: 0,
+        dump_directory: None,
         old_rules: None,
     };
 

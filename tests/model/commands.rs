@@ -130,6 +130,7 @@ const EXAMPLES: &[&str] = &[
     "heartbeat off",
     "verify",
     "reset",
+    "discard p",
     "sql p SELECT 1 ;  -- and so on",
     "sql p:a BEGIN",
 ];

@@ -130,6 +130,7 @@ fn screen_shows_the_highlighted_group() {
         writer: WriterPlan::default(),
         readers: None,
         disk_floor: 0,
+        dump_directory: None,
         old_rules: None,
     };
 
@@ -193,7 +194,7 @@ fn large_print_shows_the_essentials() {
     assert_eq!(reported(&mut model, 2), "WAITING COMMITS: 0");
     assert_eq!(
         reported(&mut model, 4),
-        "7 ACKNOWLEDGED WRITES ARE MISSING",
+        "7 ACKNOWLEDGED WRITES ARE LOST",
         "p was not read"
     );
     model.groups[0].verification.as_mut().unwrap().unread.clear();

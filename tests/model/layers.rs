@@ -24,8 +24,8 @@ const EXCEPTIONS: [(&str, &str); 8] = [
     ("cluster/restore/copies.rs", "diagnosis"),
     // Whatever suggests a rejoin asks the repairs what it would discard.
     ("cluster/wording.rs", "diagnosis"),
-    // Advice names a command only if the lab would accept it, and shows its equivalent for a shell.
-    ("diagnosis/explanation.rs", "commands"),
+    // Advice names a command only if the lab would accept it.
+    ("diagnosis/advice.rs", "commands"),
 ];
 
 struct Source {

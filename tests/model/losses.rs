@@ -5,7 +5,8 @@ use replab_model::cluster::failover::primary_change::ChangeKind;
 use replab_model::cluster::messages::Msg;
 use replab_model::cluster::nodes::sample::NodeState;
 use replab_model::cluster::work::ledger::{Ack, IdRange, count};
-use replab_model::diagnosis::situation::{Loss, Situation};
+use replab_model::cluster::work::loss_status::{ClientLoss, Loss, LostWork};
+use replab_model::diagnosis::situation::Situation;
 
 use crate::screens::{picture, view};
 use crate::support::models::name;
@@ -48,7 +49,7 @@ fn a_lossless_failover_is_not_blamed_for_an_earlier_loss() {
         story.verify();
 
         let lab = &story.lab.model;
-        let Situation::FailedOver(failover, Loss::Counted(0)) = lab.first_group().situation() else {
+        let Situation::FailedOver(failover, Some(Loss::Nothing(_))) = lab.first_group().situation() else {
             panic!("{:?}", lab.first_group().situation());
         };
         let earlier = failover.earlier_loss.unwrap();
@@ -69,7 +70,13 @@ fn two_losses_are_counted_apart_without_a_verify_between_them() {
     assert_eq!(counted(lab), [(60, 0), (20, 0)]);
     assert!(matches!(
         lab.first_group().situation(),
-        Situation::LostWrites(Some(_), Loss::Counted(20))
+        Situation::LostWrites(
+            Some(_),
+            LostWork {
+                writes: ClientLoss::Counted(20),
+                ..
+            }
+        )
     ));
 }
 
@@ -105,7 +112,13 @@ fn a_loss_is_only_divided_as_far_as_the_evidence_goes() {
     assert_eq!(counted(&story.verify().lab.model), [(0, 0), (20, 80)]);
     assert!(matches!(
         story.lab.model.first_group().situation(),
-        Situation::LostWrites(Some(_), Loss::CountedWithEarlier(100))
+        Situation::LostWrites(
+            Some(_),
+            LostWork {
+                writes: ClientLoss::CountedWithEarlier(100),
+                ..
+            }
+        )
     ));
 
     // The rows of the second primary settle it.

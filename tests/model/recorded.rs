@@ -29,6 +29,9 @@ fn action_of(effect: &Effect) -> Option<String> {
             links.faults().iter().map(ToString::to_string).collect::<Vec<_>>()
         )),
         Effect::Run(_, Action::SetRegions(_)) => Some("Places".to_owned()),
+        Effect::Run(_, Action::AfterDump(dump, action)) => {
+            Some(format!("{action:?} after saving {}", dump.request.node))
+        }
         Effect::Run(_, action) => Some(format!("{action:?}")),
         Effect::Of(group, effect) => action_of(effect).map(|action| format!("{group}: {action}")),
         _ => None,

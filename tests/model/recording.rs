@@ -33,6 +33,7 @@ fn lab_config(standbys: u32) -> LabConfig {
         writer: WriterPlan::default(),
         readers: None,
         disk_floor: 0,
+        dump_directory: None,
         old_rules: None,
     }
 }

@@ -6,7 +6,7 @@ use replab_model::cluster::nodes::setup::Setup;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::commands::admit::confirmation_warning;
 use replab_model::diagnosis::repairs::rule::{Facts, Reason, Side, SideFacts, choose};
-use replab_model::diagnosis::repairs::saving::{Discard, node_saved_by};
+use replab_model::diagnosis::repairs::saving::Discard;
 use replab_report::Report;
 use replab_ui::input::keys::Key;
 
@@ -96,11 +96,11 @@ fn after(commands: &str, [on_p, on_s1]: [Option<u64>; 2]) -> Lab {
     story.lab
 }
 
-/// The first advice about p and s1, with `save NODE` for a dump.
+/// The first advice about p and s1.
 fn first_advice(lab: &Lab) -> String {
     let mut advice = lab.model.first_group().advice().into_iter();
     let command = advice.find(|command| !command.facts().repoints).unwrap();
-    node_saved_by(&command).map_or(command.to_string(), |node| format!("save {node}"))
+    command.to_string()
 }
 
 const FAILOVER: &str = "kill p; promote s1";
@@ -110,9 +110,9 @@ fn mistakes_get_these_repairs() {
     let both_down = "kill p; promote s1; stop s1";
     // The server that the first repair keeps, and its first command.
     for (commands, rows, expected) in [
-        (FAILOVER, [Some(70), Some(0)], ("s1", "save p")),
-        (FAILOVER, [Some(70), Some(3)], ("s1", "save p")),
-        (FAILOVER, [None, Some(3)], ("s1", "save p")),
+        (FAILOVER, [Some(70), Some(0)], ("s1", "rejoin p")),
+        (FAILOVER, [Some(70), Some(3)], ("s1", "rejoin p")),
+        (FAILOVER, [None, Some(3)], ("s1", "rejoin p")),
         ("kill p; promote s1; start p", [Some(70), Some(0)], ("s1", "fence p")),
         ("promote s1", [Some(70), Some(0)], ("p", "fence s1")),
         ("promote s1", [Some(70), Some(3)], ("s1", "fence p")),
@@ -144,25 +144,24 @@ fn every_place_says_what_a_rejoin_discards_and_saves_it_first() {
     let model = lab.model.first_group();
     let why = lab.model.status().nodes.remove(0).problems.remove(0);
     assert!(why.explanation.contains("70 inserted") && why.explanation.contains("3 inserted"));
-    assert!(why.fix[0].script.contains("pg_dumpall"), "{:?}", why.fix);
+    let position = |program: &str| why.fix.iter().position(|line| line.script.starts_with(program));
+    assert!(
+        position("pg_dumpall").unwrap() < position("pg_rewind").unwrap(),
+        "{:?}",
+        why.fix
+    );
     assert_eq!(why.other_repair.unwrap().keeps, name("p"));
 
     let dialog = confirmation_warning(model, &"rejoin p".parse().unwrap());
-    let key_line = |lab: &Lab| {
-        let screen = picture(&lab.model, &view(), (250, 30));
-        screen.rsplit_once("q quit").unwrap().1.to_owned()
-    };
-    assert!(!key_line(&lab).contains("rejoin"), "{}", key_line(&lab));
+    let file = lab.model.shared.next_dump_file(&name("p")).unwrap();
+    assert!(dialog.contains(&file.path), "{dialog}");
     lab.command("heal");
     let texts = lab.model.shared.journal.entries().map(|entry| entry.text.clone());
     let offer = texts.rev().find(|text| text.contains("`rejoin p`")).unwrap();
     for text in [dialog, offer] {
-        assert!(text.contains("70 inserted") && text.contains("`why p`"), "{text}");
+        assert!(text.contains("70 inserted"), "{text}");
     }
-
-    lab.command_ok(&why.lab_command.unwrap().to_string());
-    assert_eq!(first_advice(&lab), "rejoin p");
-    assert!(key_line(&lab).contains("rejoin, losing writes"), "{}", key_line(&lab));
+    assert_eq!(why.lab_command.unwrap().to_string(), "rejoin p");
 }
 
 #[test]

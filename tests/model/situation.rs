@@ -5,10 +5,11 @@ use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, 
 use replab_model::cluster::nodes::setup::Setup;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::cluster::work::loss_estimate::LossEstimate;
+use replab_model::cluster::work::loss_status::{ClientLoss, Loss};
 use replab_model::cluster::work::verdict::Verdict;
 use replab_model::commands::admit::check_admission;
 use replab_model::diagnosis::incident::lanes::LaneState;
-use replab_model::diagnosis::situation::{Loss, Severity, Situation};
+use replab_model::diagnosis::situation::{Severity, Situation};
 use replab_model::{Lab, Lsn, OpId};
 use replab_ui::input::keys::Key;
 use replab_ui::view::View;
@@ -122,7 +123,7 @@ fn a_failover_keeps_its_result_until_the_next_action() {
     assert!((2_000_000..2_500_000).contains(&failover.outage_us.unwrap()));
 
     story.verify();
-    assert_eq!(situation(&story), Situation::FailedOver(failover, Loss::Counted(0)));
+    assert!(matches!(situation(&story), Situation::FailedOver(same, Some(Loss::Nothing(_))) if same == failover));
     story.command("rate 10");
     assert!(matches!(situation(&story), Situation::Fault(_)), "p is still down");
 }
@@ -130,13 +131,18 @@ fn a_failover_keeps_its_result_until_the_next_action() {
 #[test]
 fn the_estimate_of_a_loss_gives_way_to_the_count() {
     let mut story = failed_over(cut_off(false));
-    let Situation::LostWrites(failover, Loss::Estimated(LossEstimate::About(estimate))) = situation(&story) else {
-        panic!("{:?}", situation(&story));
+    let lost_writes = |story: &Story| match situation(story) {
+        Situation::LostWrites(Some(_), work) => work.writes,
+        other => panic!("{other:?}"),
     };
-    assert!(estimate.abs_diff(60) <= 5, "{estimate}");
+    let estimate = lost_writes(&story);
+    assert!(
+        matches!(estimate, ClientLoss::Estimated(LossEstimate::About(55..=65))),
+        "{estimate:?}"
+    );
 
     story.verify();
-    assert_eq!(situation(&story), Situation::LostWrites(failover, Loss::Counted(60)));
+    assert_eq!(lost_writes(&story), ClientLoss::Counted(60));
 }
 
 #[test]
@@ -244,7 +250,7 @@ fn verify_is_suggested_once_it_can_count_and_until_it_has_counted() {
 
 #[test]
 fn verify_is_not_suggested_while_the_new_primary_is_down() {
-    let mut story = failed_over(healthy());
+    let mut story = failed_over(cut_off(false));
     assert!(is_verify_suggested(&story));
 
     story.command("kill s1").run(2).verify();

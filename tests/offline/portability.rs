@@ -3,20 +3,23 @@
 use std::fs;
 use std::process::Command;
 
-use replab_model::cluster::log::known_errors::KNOWN_ERRORS;
+use replab_model::cluster::log::known_errors::steps::Action;
+use replab_model::cluster::log::known_errors::{KNOWN_ERRORS, Remedy};
 
 #[test]
-fn mktemp_templates_are_long_enough_for_busybox() {
-    let commands = KNOWN_ERRORS
-        .iter()
-        .flat_map(|error| error.commands)
-        .map(|(_, command)| command);
-    let with_mktemp: Vec<_> = commands.filter(|command| command.contains("mktemp")).collect();
-    assert!(!with_mktemp.is_empty());
-    assert!(
-        with_mktemp.iter().all(|command| command.contains("XXXXXX")),
-        "{with_mktemp:?}"
-    );
+fn a_recipe_has_one_command_to_a_line_and_says_what_it_is_for() {
+    let fixes = KNOWN_ERRORS.iter().filter(|error| error.remedy != Remedy::Inspect);
+    for (_, action) in fixes.flat_map(|error| error.commands) {
+        let Action::Run { purpose, script } = action else {
+            continue;
+        };
+        let unquoted: String = script.split('"').step_by(2).collect();
+        let unquoted: String = unquoted.split('\'').step_by(2).collect();
+        let is_compound = ["&&", "||", ";", "(", "mktemp", "trap"]
+            .iter()
+            .any(|word| unquoted.contains(word));
+        assert!(!is_compound && !purpose.is_empty(), "{script}");
+    }
 }
 
 /// A Mac's `sh` compares the times of files in whole seconds.

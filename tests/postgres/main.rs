@@ -21,12 +21,14 @@ mod commit_level;
 mod data_loss;
 mod detection;
 mod docker_runtime;
+mod dumps;
 mod facts;
 mod failover;
 mod generated;
 mod history;
 mod lab;
 mod links;
+mod loss_evidence;
 mod marked_write;
 mod marks;
 mod masters;
@@ -58,6 +60,7 @@ mod transactions;
 mod transcript;
 mod walk;
 mod watch;
+mod why_card;
 mod writers;
 
 fn main() -> std::process::ExitCode {

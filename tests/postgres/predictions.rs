@@ -370,7 +370,7 @@ async fn a_cancelled_wait_does_not_look_free() {
 /// How many rows of the user's the state line reports as lost.
 fn lost_own_rows(model: Model) -> Option<u64> {
     match model.situation() {
-        Situation::LostWrites(Some(failover), _) => Some(failover.transactions?.rows()),
+        Situation::LostWrites(Some(_), work) => Some(work.transactions?.rows()),
         _ => None,
     }
 }

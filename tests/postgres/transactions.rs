@@ -8,9 +8,8 @@ use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::session_waits::SessionWait;
 use replab_model::cluster::nodes::statements::StatementState;
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::commands::admit::confirmation_warning;
 use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::diagnosis::repairs::saving::{Discard, node_saved_by};
+use replab_model::diagnosis::repairs::saving::Discard;
 use replab_model::diagnosis::situation::Situation;
 use replab_model::{Lsn, Model};
 
@@ -27,7 +26,7 @@ everywhere! { WriterPlan { paused: true, ..WriterPlan::default() };
     the_dump_of_a_stopped_server_leaves_its_linked_files_alone;
     a_database_that_cannot_be_asked_makes_the_count_a_lower_bound;
     damaged_wal_never_gives_an_exact_count;
-    a_dump_does_not_cover_the_rows_that_arrive_after_it;
+    a_dump_covers_the_rows_that_arrive_after_the_count;
     missing_wal_makes_the_count_unknown;
     a_switchover_loses_no_transaction;
     a_standby_with_a_recovery_target_is_not_switched_to;
@@ -35,8 +34,15 @@ everywhere! { WriterPlan { paused: true, ..WriterPlan::default() };
 
 const CREATE: &str = "CREATE TABLE public.mine (id int)";
 const INSERT: &str = "INSERT INTO public.mine SELECT generate_series(1, 70)";
-/// Prints how many rows of `mine` the dump has.
-const ROWS_IN_DUMP: &str = r"sed -n '/^COPY public.mine/,/^\\\./p' ~/dump.* | grep -c '^[0-9]'";
+
+/// How many rows of `mine` the named dumps have.
+fn rows_in_dumps(harness: &Harness) -> usize {
+    let dumps = harness.named_dumps();
+    let copies = dumps.split("COPY public.mine").skip(1);
+    copies
+        .map(|copy| copy.lines().skip(1).take_while(|line| *line != "\\.").count())
+        .sum()
+}
 
 async fn until_caught_up(harness: &mut Harness, standby: &str) {
     let end = harness.psql("p", "SELECT pg_current_wal_insert_lsn()").await;
@@ -70,17 +76,15 @@ fn first_problem(model: Model, node: &str) -> Option<Diagnosis> {
     Some(model.diagnose(problem))
 }
 
-/// Runs the lab command that `why` shows, which has to save the node's 70 rows. Only then does the advice rejoin it.
+/// Runs the lab command that `why` shows, which has to save the node's 70 rows and rejoin it.
 async fn follow_advice_to_save(harness: &mut Harness, node: &str) {
     let advised = |model: Model| first_problem(model, node)?.lab_command;
-    let command = harness.until("a lab command", advised).await;
-    assert_eq!(node_saved_by(&command), Some(name(node)), "{command}");
-    harness.command(&command.to_string()).await;
+    let command = harness.until("a lab command", advised).await.to_string();
+    assert_eq!(command, format!("rejoin {node}"));
 
-    harness.listen();
-    assert_eq!(harness.try_shell(node, ROWS_IN_DUMP).await.unwrap(), "70");
-    let next = harness.until("the next lab command", advised).await;
-    assert_eq!(next.to_string(), format!("rejoin {node}"));
+    let before = rows_in_dumps(harness);
+    harness.command(&command).await;
+    assert_eq!(rows_in_dumps(harness) - before, 70);
 }
 
 async fn lost_transactions_are_listed_with_their_statements(mut harness: Harness) {
@@ -116,7 +120,7 @@ async fn lost_transactions_are_listed_with_their_statements(mut harness: Harness
     harness.until_true("the lost connection", has_failed).await;
     harness.command("promote s1").await;
     let in_state_line = |model: Model| match model.situation() {
-        Situation::LostWrites(Some(failover), _) => failover.transactions,
+        Situation::LostWrites(Some(_), work) => work.transactions,
         _ => None,
     };
     assert_eq!(harness.until("the state line", in_state_line).await.transactions, 3);
@@ -156,8 +160,6 @@ async fn the_advice_saves_the_rows_of_a_stopped_primary(mut harness: Harness) {
 
     assert_eq!(until_counted(&mut harness, "p").await.rows(), 70);
     follow_advice_to_save(&mut harness, "p").await;
-    harness.command("rejoin p").await;
-    assert_eq!(harness.try_shell("p", ROWS_IN_DUMP).await.unwrap(), "70");
     harness.close().await;
 }
 
@@ -182,18 +184,7 @@ async fn the_only_running_copy_is_counted_and_saved(mut harness: Harness) {
         .await;
 
     assert_eq!(until_counted(&mut harness, "s1").await.rows(), 70);
-    harness.until_mentioned("`rejoin s1`").await;
-    let journal = harness.journal();
-    let mut offers = journal.lines().filter(|line| line.contains("`rejoin s1`"));
-    assert!(offers.all(|line| line.contains("`why ")), "{journal}");
-
-    // The command that saves the rows of a stopped primary also works on a stopped standby.
-    harness.command("stop s1").await;
-    harness.listen();
-    let of_p = |model: Model| first_problem(model, "p")?.lab_command?.shell_line();
-    let dump = harness.until("the dump of a stopped server", of_p).await;
-    harness.try_shell("s1", &dump.script).await.unwrap();
-    assert_eq!(harness.try_shell("s1", ROWS_IN_DUMP).await.unwrap(), "70");
+    follow_advice_to_save(&mut harness, "s1").await;
     harness.close().await;
 }
 
@@ -207,7 +198,6 @@ async fn the_rows_of_an_unlogged_table_are_saved(mut harness: Harness) {
 
     assert_eq!(until_counted(&mut harness, "p").await.unlogged_tables, ["public.mine"]);
     follow_advice_to_save(&mut harness, "p").await;
-    harness.command("rejoin p").await;
     harness.until_mentioned("public.mine are discarded").await;
     harness.close().await;
 }
@@ -227,8 +217,11 @@ async fn the_dump_of_a_stopped_server_leaves_its_linked_files_alone(mut harness:
 
     let checksum = "find ~/space ~/wal -type f | sort | xargs cat | cksum";
     let before = harness.try_shell("p", checksum).await.unwrap();
-    assert_eq!(until_counted(&mut harness, "p").await.rows(), 70);
-    follow_advice_to_save(&mut harness, "p").await;
+    let script = replab_pg::programs::dump_copy_script(false).replace('\'', r"'\''");
+    let dump = harness
+        .try_shell("p", &format!("sh -c '{script}' | grep -A 1 'COPY public.mine'"))
+        .await;
+    assert!(dump.unwrap().ends_with('1'));
     assert_eq!(harness.try_shell("p", checksum).await.unwrap(), before);
     harness.close().await;
 }
@@ -304,17 +297,8 @@ async fn rows_that_a_delayed_standby_has_not_replayed_are_saved(mut harness: Har
         harness.command(command).await;
     }
 
-    let stops_it = |model: Model| {
-        first_problem(model, "s2")?
-            .lab_command
-            .filter(|command| command.to_string() == "stop s2")
-    };
-    harness.until("the first step", stops_it).await;
     assert_eq!(until_counted(&mut harness, "s2").await.rows(), 70);
-    harness.command("stop s2").await;
     follow_advice_to_save(&mut harness, "s2").await;
-
-    harness.command("rejoin s2").await;
     let (.., rejoined) = harness.model().rejoins.last().cloned().unwrap();
     assert_eq!(rejoined.discarded_transactions.unwrap().rows(), 70);
     harness.close().await;
@@ -424,23 +408,19 @@ async fn a_standby_with_a_recovery_target_is_not_switched_to(mut harness: Harnes
     harness.close().await;
 }
 
-async fn a_dump_does_not_cover_the_rows_that_arrive_after_it(mut harness: Harness) {
+async fn a_dump_covers_the_rows_that_arrive_after_the_count(mut harness: Harness) {
     harness.psql("p", CREATE).await;
     until_caught_up(&mut harness, "s1").await;
     for command in ["cut p s1", "promote s1"] {
         harness.command(command).await;
     }
     let has_rows = |rows: u64| move |model: Model| matches!(model.discard_of_rejoin(&name("s2")), Some(Discard::Counted(count)) if count.rows() == rows);
-    let refers_to_why = |model: Model| confirmation_warning(model, &"rejoin s2".parse().unwrap()).contains("`why ");
-
     harness.psql("p", INSERT).await;
     harness.until_true("the first count", has_rows(70)).await;
-    harness.command("shell s2 pg_dumpall -f $(mktemp ~/dump.XXXXXX)").await;
-    assert!(!refers_to_why(harness.model()));
 
     harness.psql("p", INSERT).await;
-    harness.until_true("the second count", has_rows(140)).await;
-    assert!(refers_to_why(harness.model()));
+    harness.command("remove p").await;
+    assert_eq!(rows_in_dumps(&harness), 140);
     harness.close().await;
 }
 

@@ -6,7 +6,8 @@
 //! restore. It also checks that the lab blames each loss on the right change of primary.
 //!
 //! The seed's last digit selects the kind of lab. From seed 1000 on, a walk changes the primary two or three times
-//! instead of giving random commands, and from seed 2000 on, it also does what `people` do. To run other seeds:
+//! instead of giving random commands, and from seed 2000 on, it also does what `people` do. In all of them, a user
+//! writes to an `own_table`, which from seed 3000 on is the main thing. To run other seeds:
 //!
 //! ```sh
 //! REPLAB_WALK_SEEDS="$(seq 500 529)" cargo test --test postgres -- --extended walk/
@@ -23,6 +24,7 @@ mod guidance;
 mod losses;
 mod marks;
 mod outcome;
+mod own_table;
 mod people;
 mod repair;
 mod suggestions;
@@ -66,6 +68,7 @@ enum Shape {
     CascadeWithArchive,
     Primaries,
     ThreePrimaries,
+    Zones,
     Abroad,
     Regions,
     Patroni,
@@ -107,11 +110,25 @@ const LABS_FOR_PEOPLE: [(&str, Shape, bool); 10] = [
     ("people", Shape::Standbys(2), false),
 ];
 
+/// The same for the walks of `own_table`. They cover every kind of sandbox.
+const LABS_FOR_OWN_TABLES: [(&str, Shape, bool); 10] = [
+    ("own-table", Shape::Standbys(2), false),
+    ("own-table-with-three-primaries", Shape::ThreePrimaries, false),
+    ("own-table-with-an-archive", Shape::CascadeWithArchive, false),
+    ("own-table-with-primaries", Shape::Primaries, false),
+    ("own-table-under-patroni", Shape::Patroni, false),
+    ("own-table-in-zones", Shape::Zones, false),
+    ("own-table-in-regions", Shape::Regions, false),
+    ("own-table", Shape::Standbys(3), false),
+    ("own-table-abroad", Shape::Abroad, false),
+    ("own-table-in-docker", Shape::Standbys(2), true),
+];
+
 /// One test for each of the usual seeds, or for each seed in `REPLAB_WALK_SEEDS`.
 pub fn generate() -> Vec<Test> {
     let usual_tier = |seed| match seed {
         0..3 => Tier::Short,
-        3..10 | 1_000..1_004 | 2_000..2_005 => Tier::Extended,
+        3..10 | 1_000..1_004 | 2_000..2_005 | 3_000..3_005 => Tier::Extended,
         _ => Tier::Nightly,
     };
     let seeds: Vec<(u64, Tier)> = match std::env::var("REPLAB_WALK_SEEDS") {
@@ -122,6 +139,7 @@ pub fn generate() -> Vec<Test> {
         Err(_) => (0..40)
             .chain(1_000..1_020)
             .chain(2_000..2_040)
+            .chain(3_000..3_040)
             .map(|seed| (seed, usual_tier(seed)))
             .collect(),
     };
@@ -131,7 +149,8 @@ pub fn generate() -> Vec<Test> {
         let labs: &[_] = match seed {
             ..changes::FIRST_SEED => &LABS,
             changes::FIRST_SEED..people::FIRST_SEED => &LABS_FOR_CHANGES,
-            people::FIRST_SEED.. => &LABS_FOR_PEOPLE,
+            people::FIRST_SEED..own_table::FIRST_SEED => &LABS_FOR_PEOPLE,
+            own_table::FIRST_SEED.. => &LABS_FOR_OWN_TABLES,
         };
         let (name, shape, in_docker) = labs[seed as usize % labs.len()];
         let declaration = if in_docker {
@@ -154,6 +173,7 @@ async fn run(seed: u64, shape: Shape, in_docker: bool) {
     let mut walk = Walk::begin(harness, seed).await;
     match std::env::var("REPLAB_WALK_COMMANDS") {
         Ok(list) => walk.play(&list).await,
+        Err(_) if seed >= own_table::FIRST_SEED => walk.work_on_own_table().await,
         Err(_) if seed >= people::FIRST_SEED => walk.act_like_a_person().await,
         Err(_) if seed >= changes::FIRST_SEED => walk.change_the_primary_repeatedly().await,
         Err(_) => walk.improvise().await,
@@ -173,6 +193,7 @@ async fn start_lab(shape: Shape, in_docker: bool) -> Option<Harness> {
         }
         Shape::Primaries => topology = Topology::with_primaries(2, 1),
         Shape::ThreePrimaries => topology = Topology::with_primaries(3, 0),
+        Shape::Zones => topology = replab_scenario::load_topology("zones".as_ref()).unwrap(),
         Shape::Abroad => topology = replab_scenario::load_topology("abroad".as_ref()).unwrap(),
         Shape::Patroni => {
             let topology = Topology::under_patroni(PatroniPlan {
@@ -231,6 +252,7 @@ pub struct Walk {
     guaranteed: WriteIds,
     /// By the group's number.
     losses: BTreeMap<usize, losses::LossHistory>,
+    own_rows: Vec<own_table::OwnRow>,
 }
 
 impl Walk {
@@ -244,6 +266,7 @@ impl Walk {
         let mut view = View::default();
         replab::app::sandboxes::prepare_view(&mut view, topology, false).unwrap();
         harness.psql(&primary, guidance::CREATE_OWN_TABLE).await;
+        own_table::create(&mut harness, &primary).await;
         Self {
             view: RefCell::new(view),
             claims: RefCell::default(),
@@ -258,6 +281,7 @@ impl Walk {
             succeeded: BTreeSet::new(),
             guaranteed: WriteIds::new(),
             losses: BTreeMap::new(),
+            own_rows: Vec::new(),
         }
     }
 
@@ -280,6 +304,7 @@ impl Walk {
         self.check_differences_are_announced().await;
         self.check_losses().await;
         self.check_copies().await;
+        self.check_own_rows().await;
         self.check_restore().await;
         self.harness.close().await;
     }
@@ -305,6 +330,7 @@ impl Walk {
                 let overlaps = self.rng.chance(OVERLAP_PERCENT);
                 if self.step(command, overlaps).await.is_ok() && self.history.commands.len().is_multiple_of(4) {
                     self.write_own_row().await;
+                    self.write_to_own_table().await;
                 }
             }
         }
@@ -329,7 +355,9 @@ impl Walk {
     fn submit(&mut self, command: Command) -> Result<Vec<OpId>, String> {
         self.record_progress();
         let text = command.to_string();
+        let written = own_table::OwnRow::written_by(&command, self.lab());
         let ops = self.harness.session.submit(command, CommandOrigin::User)?;
+        self.own_rows.extend(written.map(|row| row.sent_as(ops[0])));
         self.history.commands.push(text);
 
         for (id, op) in &self.harness.session.lab.shared.ops {
@@ -346,6 +374,9 @@ impl Walk {
         let lab = &self.harness.session.lab;
         let successes = lab.shared.finished_ops.iter().filter(|(_, error)| error.is_none());
         self.succeeded.extend(successes.map(|(id, _)| *id));
+        for row in &mut self.own_rows {
+            row.note_answer(lab);
+        }
         for group in lab.iter() {
             self.guaranteed = ids_union(&self.guaranteed, &group.ledger.guaranteed);
         }
@@ -385,6 +416,7 @@ impl Walk {
         self.compare_losses_with_sql().await;
         self.check_guidance().await;
         self.check_marks().await;
+        self.check_own_rows().await;
     }
 
     fn lab(&self) -> &Lab {

@@ -18,6 +18,7 @@ use replab_model::cluster::command::{Command, CommandOrigin};
 use replab_model::cluster::journal::{EntryKind, Journal, JournalEntry, Tone};
 use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::work::dumps::DumpDirectory;
 use replab_model::commands::admit::check_admission;
 use replab_model::lessons::script::Script;
 use replab_model::vocabulary::ids::OpId;
@@ -230,6 +231,10 @@ impl Harness {
             writer,
             readers: None,
             disk_floor: 0,
+            dump_directory: Some(DumpDirectory {
+                path: env.dirs().state.join("dumps").display().to_string(),
+                is_throwaway: false,
+            }),
             old_rules: None,
         };
 
@@ -625,6 +630,16 @@ impl Harness {
     }
 
     /// The journal, for a test that failed.
+    /// The contents of all dumps that the journal has named.
+    pub fn named_dumps(&self) -> String {
+        let journal = self.journal();
+        let files = self.session.lab.shared.dumps.saved.iter();
+        let named = files.filter(|(_, file)| journal.contains(&file.path));
+        named
+            .map(|(_, file)| std::fs::read_to_string(&file.path).unwrap())
+            .collect()
+    }
+
     pub fn journal(&self) -> String {
         let line = |e: &JournalEntry| format!("  {:8.3} {}\n", e.at.0 as f64 / 1e6, e.text);
         let text: String = self.model().shared.journal.entries().map(line).collect();

@@ -53,6 +53,7 @@ impl Lab {
             writer: WriterPlan::default(),
             readers: None,
             disk_floor: 0,
+            dump_directory: None,
             old_rules: None,
         };
 

@@ -16,6 +16,7 @@ use replab_model::cluster::nodes::sample::{
     NodeObservation, NodeSettings, NodeState, Observation, ReceiverRow, Role, Sample, SenderRow, WaitingCommit,
 };
 use replab_model::cluster::nodes::topology::Topology;
+use replab_model::cluster::work::dumps::DumpDirectory;
 use replab_model::vocabulary::ids::OpId;
 use replab_model::{Group, Lsn, NodeName, Stamp, update};
 
@@ -81,6 +82,10 @@ impl Lab {
             writer: WriterPlan::default(),
             readers: None,
             disk_floor,
+            dump_directory: Some(DumpDirectory {
+                path: "~/dumps".to_owned(),
+                is_throwaway: false,
+            }),
             old_rules: None,
         };
         JOURNALS.with_borrow_mut(|text| text.push('\n'));
@@ -118,8 +123,10 @@ impl Lab {
         for effect in &effects {
             match effect {
                 Effect::CountTransactions(request) => self.read_wal(request),
-                Effect::Run(_, Action::Verify(_, wal) | Action::Rejoin { wal, .. }) => {
-                    wal.requests.iter().for_each(|request| self.read_wal(request));
+                Effect::Run(_, action) => {
+                    if let Action::Verify(_, wal) | Action::Rejoin { wal, .. } = action.without_dump() {
+                        wal.requests.iter().for_each(|request| self.read_wal(request));
+                    }
                 }
                 _ => {}
             }

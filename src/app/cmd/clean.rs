@@ -2,14 +2,15 @@
 //! remove it.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use color_eyre::eyre::Result;
 use replab_model::escape_control_chars;
 use replab_runtime::docker::{self, Engine};
 use replab_runtime::process::clean as process_clean;
-use replab_runtime::{Leftover, RuntimeError, owner};
+use replab_runtime::{Leftover, RuntimeError, dumps, owner};
 use tokio::time::sleep;
 
 use crate::app::print::{print, print_json, print_message};
@@ -21,6 +22,7 @@ use crate::cli::{CleanArgs, GlobalOptions, UsageError, exit};
 pub(crate) async fn find_leftovers(engine: Option<&Engine>) -> Result<Vec<Leftover>> {
     let mut found = process_clean::list_leftovers(&paths::xdg_base_dirs()?);
     found.extend(socket::list_socket_leftovers(&paths::sockets_dir()?));
+    found.extend(dumps::list_temporary(&paths::dumps_dir()?));
     found.extend(docker::abandoned_builds());
     found.extend(docker::abandoned_forward_dirs());
     if let Some(engine) = engine {
@@ -205,7 +207,13 @@ impl Cleanup<'_> {
 
     async fn remove_found(&mut self, found: &[Leftover]) -> Result<()> {
         self.failures.clear();
-        for left in self.args.select_for_removal(found) {
+        let mut selected = self.args.select_for_removal(found);
+        let saved_rows = dumps::list_kept(&paths::dumps_dir()?);
+        if self.args.dumps {
+            selected.extend(&saved_rows);
+        }
+
+        for left in selected {
             if self.removed.iter().any(|removed| removed.id == left.id) {
                 continue;
             }
@@ -259,8 +267,17 @@ impl Cleanup<'_> {
             print(&format!("nothing was left behind{others}\n"))?;
         }
 
-        for lab in kept {
-            let line = format!("you have kept lab {lab}; to remove it with its data, run: replab clean {lab}");
+        let describe = |lab| format!("you have kept lab {lab}; to remove it with its data, run: replab clean {lab}");
+        let mut lines: Vec<String> = kept.into_iter().map(describe).collect();
+        let directory = paths::dumps_dir()?;
+        if !self.args.dumps && !dumps::list_kept(&directory).is_empty() {
+            let directory = dumps::abbreviate(&directory);
+            lines.push(format!(
+                "{directory} has rows that repairs have discarded; to remove them, run: replab clean --dumps"
+            ));
+        }
+
+        for line in lines {
             if self.common.json {
                 print_message(&line)?;
             } else if !self.common.quiet {
@@ -279,7 +296,11 @@ impl Cleanup<'_> {
 }
 
 async fn remove_leftover(engine: Option<&Engine>, leftover: &Leftover) -> Result<(), RuntimeError> {
+    let path = Path::new(&leftover.id);
+    let failed = |why: io::Error| RuntimeError::new(format!("remove {}", leftover.id), why.to_string());
     match (leftover.kind.as_str(), engine) {
+        (dumps::KEPT, _) => files::remove_if_exists(path).map_err(failed),
+        (dumps::TEMPORARY, _) => dumps::remove_temporary(path).map_err(failed),
         (socket::KIND, _) => socket::remove_stale_socket(leftover)
             .map_err(|e| RuntimeError::new(format!("remove the socket {}", leftover.name), e.to_string())),
         (docker::FORWARD, _) => docker::remove_forward_dir(leftover),

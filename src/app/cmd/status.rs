@@ -3,6 +3,7 @@
 use color_eyre::eyre::{Result, bail};
 use replab_model::cluster::overload::OVERLOAD_NOTICE;
 use replab_model::diagnosis::explanation::Diagnosis;
+use replab_model::diagnosis::plan::recipe::RecipeLine;
 use replab_model::diagnosis::status::ClusterStatus;
 use replab_model::vocabulary::text::escape_keeping_newlines;
 
@@ -26,7 +27,7 @@ pub(crate) async fn run(common: &GlobalOptions, lab: Option<&str>) -> Result<u8>
     Ok(if status.healthy { exit::OK } else { exit::FAILED })
 }
 
-/// One line for each healthy node, and a paragraph for each problem and each warning.
+/// One line for each healthy node, and a paragraph for each problem and each warning. The losses follow.
 pub(super) fn format_status(status: &ClusterStatus) -> String {
     let mut text = String::new();
     if status.overloaded {
@@ -43,16 +44,17 @@ pub(super) fn format_status(status: &ClusterStatus) -> String {
                 .map(|warning| format!("warning: {}", format_finding(warning))),
         );
     }
+    text.extend(status.losses.iter().map(|loss| format!("{}\n", loss.summary)));
     escape_keeping_newlines(&text)
 }
 
 fn format_finding(finding: &Diagnosis) -> String {
-    let commands = |lines: &[_]| lines.iter().map(ToString::to_string).collect();
+    let commands = |lines: &[RecipeLine]| lines.iter().map(|line| format!("{line}  # {}", line.purpose)).collect();
     let sections: [(&str, Vec<String>); 5] = [
         ("evidence", finding.evidence.clone()),
         ("why", vec![finding.explanation.clone()]),
         ("fix", commands(&finding.fix)),
-        ("inspect", commands(&finding.inspect)),
+        ("inspect", finding.inspect.iter().map(ToString::to_string).collect()),
         ("in the lab", finding.lab_commands().map(ToString::to_string).collect()),
     ];
 

@@ -1,6 +1,7 @@
 //! Turns a former primary or a broken standby into a standby of the current primary, which is called the *source*.
 //!
-//! Rejoining discards whatever only this node has, so the lab first counts what will be lost.
+//! Rejoining discards whatever only this node has, so the lab first counts what will be lost. The user's own rows have
+//! been saved by then (`dump.rs`).
 //! `model/commands/member/rejoin.rs` validates the command, chooses the source and describes the result.
 //!
 //! # Phases
@@ -164,7 +165,7 @@ async fn run_rejoin(op: &Operation, request: Rejoin<'_>) -> Result<Rejoined> {
         Err(why) => {
             return Err(Failure::Other(format!(
                 "its rows could not be counted: {why}; {node} stays down with its data intact. `rejoin {node}` tries \
-                 again, `rejoin {node} rebuild` discards its rows without counting them"
+                 again, `rejoin {node} rebuild` goes ahead without counting them"
             )));
         }
     };
@@ -242,7 +243,12 @@ async fn require_login(lab: &Context, node: &NodeName, source: &NodeName) -> Res
     }
 }
 
-async fn stop_node(op: &Operation, node: &NodeName) -> Result<()> {
+/// False if the node's data directory is empty, or if an earlier rejoin has been interrupted while it changed the files.
+pub(crate) async fn has_complete_data(lab: &Context, node: &NodeName) -> Result<bool> {
+    Ok(read_stored_state(lab, node).await?.damage.is_none())
+}
+
+pub(crate) async fn stop_node(op: &Operation, node: &NodeName) -> Result<()> {
     let runtime = &op.lab.runtime;
     if !runtime.is_up(node).await? {
         return Ok(());

@@ -45,6 +45,10 @@ pub(crate) struct Comparison<'a> {
 /// Compares tables once all writes in flight have arrived. `selection`: see [`Catalogs::select`].
 pub(crate) async fn diff_tables(op: &Operation, nodes: &[NodeName; 2], selection: &str) -> Result<DiffResult> {
     let tables = Catalogs::read(&op.lab, nodes).await?.select(selection)?;
+    diff_selected(op, nodes, &tables).await
+}
+
+pub(super) async fn diff_selected(op: &Operation, nodes: &[NodeName; 2], tables: &[Table]) -> Result<DiffResult> {
     let mut comparison = Comparison {
         op,
         nodes,
@@ -52,7 +56,7 @@ pub(crate) async fn diff_tables(op: &Operation, nodes: &[NodeName; 2], selection
         result: DiffResult::default(),
     };
 
-    let differing = comparison.compare(&tables).await?;
+    let differing = comparison.compare(tables).await?;
     let mut result = comparison.result;
     result.compared_tables = tables.iter().map(|table| table.name.clone()).collect();
     op.lab

@@ -1,10 +1,11 @@
 //! Gives two servers the same rows. It holds the writers, finds the rows that differ, and replaces only these, each in
 //! the table that holds it. That is one transaction, which isn't replicated. Foreign keys don't cascade in it; they are
-//! checked before it commits.
+//! checked before it commits. The user's rows that it replaces are saved first.
 
 use std::collections::BTreeSet;
 
-use replab_model::cluster::primaries::shared_rows::{DiffResult, ReplicationPair};
+use replab_model::cluster::primaries::shared_rows::{DiffResult, ITEMS, ReplicationPair};
+use replab_model::cluster::work::dumps::DumpRequest;
 use replab_model::vocabulary::text::joined;
 use replab_pg::sql::rows::{RowSelection, TextRows, decode_selected_rows};
 use replab_pg::sql::tables::Table;
@@ -14,9 +15,9 @@ use tokio::time::Instant;
 use crate::session::{self, LOCK_PATIENCE, Session};
 use crate::shared_rows::diff::{Comparison, TableDiff};
 use crate::shared_rows::hold::Hold;
-use crate::shared_rows::tables::{Catalogs, select_rows};
+use crate::shared_rows::tables::{Catalogs, is_users, select_rows};
 use crate::shared_rows::{peer_servers_of, read_rows_of_both_sides, wait_for_mutual_replication};
-use crate::{Failure, Operation, Result};
+use crate::{Failure, Operation, Result, dump};
 
 /// Longer statements are left out of the steps.
 const MAX_SHOWN_SQL_BYTES: usize = 20_000;
@@ -31,6 +32,8 @@ pub(super) struct Repair<'a> {
     pub selection: &'a str,
     /// Whether replication has stopped, and rows of the selected table may be the cause. Only for `replab.items`.
     pub is_blocked: bool,
+    /// For the rows of the other server.
+    pub dump: &'a DumpRequest,
 }
 
 /// A constraint that PostgreSQL doesn't enforce during the repair.
@@ -135,6 +138,7 @@ impl Repair<'_> {
         // Two rows may have swapped the values of a unique column: so all are deleted before any is inserted.
         let mut deletes = Vec::new();
         let mut inserts = Vec::new();
+        let mut replaced = Vec::new();
         let mut source = Session::open(lab, &nodes[self.keep], as_lesson).await?;
         source.query(fingerprints::SESSION).await?;
         for TableDiff {
@@ -149,6 +153,9 @@ impl Repair<'_> {
                 let rows = select_rows(table, fingerprint.key_hash_condition(bounds, *part, keys));
                 deletes.push(rows.delete_sql());
                 inserts.push(rows.insert_sql(&fetch_rows(&mut source, &rows).await?));
+                if is_users(&table.name) && (table.name != ITEMS || self.dump.has_other_authors) {
+                    replaced.push(rows);
+                }
             }
         }
 
@@ -165,7 +172,29 @@ impl Repair<'_> {
             return Err(self.describe_violation(&constraints[*number], key));
         }
 
+        self.save(&replaced, as_lesson).await?;
         target.query("COMMIT").await.map(drop)
+    }
+
+    /// Saves these rows of the other server. The repair's own transaction is still open, so a new session sees them.
+    async fn save(&self, selections: &[RowSelection], as_lesson: bool) -> Result<()> {
+        let node = &self.dump.node;
+        let mut session = Session::open(&self.op.lab, node, as_lesson).await?;
+        session.query(fingerprints::SESSION).await?;
+
+        let mut text = String::new();
+        for selection in selections {
+            for row in fetch_rows(&mut session, selection).await? {
+                text += &format!("{};\n", selection.insert_sql(&vec![row]));
+            }
+        }
+        if text.is_empty() {
+            return Ok(());
+        }
+
+        let kept = &self.pair.nodes[self.keep];
+        let heading = format!("-- These rows were on {node} until its copy was made equal to {kept}'s.\n");
+        dump::save_statements(self.op, self.dump, heading + &text).await
     }
 
     fn describe_violation(&self, Constraint { name, tables, .. }: &Constraint, key: &str) -> Failure {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use replab_model::NodeName;
-use replab_model::cluster::primaries::shared_rows::ALL_TABLES;
+use replab_model::cluster::primaries::shared_rows::{ALL_TABLES, ITEMS};
 use replab_model::vocabulary::text::joined;
 use replab_pg::sql::rows::RowSelection;
 use replab_pg::sql::tables::{self, Table, Tables, tables_holding_rows_of};
@@ -53,6 +53,41 @@ impl<'a> Catalogs<'a> {
         }
 
         names.into_iter().map(|name| self.common_table(name)).collect()
+    }
+
+    /// The published tables that the user may write to, without those whose rows may differ on purpose.
+    pub(crate) fn select_users_tables(&self) -> Result<Vec<Table>> {
+        let all = self.tables.iter().flat_map(Tables::values);
+        let published = all.filter(|table| table.is_published && table.holds_rows && is_users(&table.name));
+        let names: BTreeSet<&str> = published.map(|table| table.name.as_str()).collect();
+
+        let mut tables: Vec<Table> = names
+            .into_iter()
+            .map(|name| self.common_table(name))
+            .collect::<Result<_>>()?;
+        tables.retain(|table| table.filters.is_empty());
+        Ok(tables)
+    }
+
+    /// The user's tables whose rows stay on their server: the lab doesn't publish them, and no subscription has them.
+    pub(crate) fn unreplicated_tables(&self) -> Vec<(NodeName, String)> {
+        let is_subscribed = |name: &str| {
+            let mut copies = self.tables.iter().filter_map(|all| all.get(name));
+            copies.any(|table| !table.subscriptions.is_empty())
+        };
+
+        let mut found = Vec::new();
+        for (node, tables) in self.nodes.iter().zip(&self.tables) {
+            for table in tables
+                .values()
+                .filter(|table| table.holds_rows && is_users(&table.name))
+            {
+                if !table.is_published && !is_subscribed(&table.name) {
+                    found.push((node.clone(), table.name.clone()));
+                }
+            }
+        }
+        found
     }
 
     /// The table with this full name, its partitions and its inheritance children, on either server.
@@ -120,6 +155,11 @@ impl<'a> Catalogs<'a> {
             ..on_a.clone()
         })
     }
+}
+
+/// Whether the user may have written to this table. In the lab's own schemas, that is only `replab.items`.
+pub(crate) fn is_users(table: &str) -> bool {
+    table == ITEMS || !(table.starts_with("replab.") || table.starts_with("replab_exam."))
 }
 
 /// The whole rows of a table that meet a condition.

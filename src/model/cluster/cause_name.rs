@@ -44,6 +44,7 @@ worded! {
         ConninfoSyntax = "conninfo-syntax",
         ContainerRemoved = "container-removed",
         CopyNotPermitted = "copy-not-permitted",
+        CrashRecovery = "crash-recovery",
         DataDirectoryEmptied = "data-directory-emptied",
         DataDirectoryPermissions = "data-directory-permissions",
         DirectConnection = "direct-connection",

@@ -21,12 +21,16 @@ use crate::cluster::nodes::topology::{GroupName, Topology};
 use crate::cluster::nodes::watch::WatchAnswer;
 use crate::cluster::old_rules::OldRule;
 use crate::cluster::primaries::row_changes::{ContentionResult, WriteMix};
+use crate::cluster::primaries::row_checks::CheckProgress;
 use crate::cluster::primaries::schema_change::SchemaChange;
-use crate::cluster::primaries::shared_rows::{ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult};
+use crate::cluster::primaries::shared_rows::{
+    ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult, ReplicationPair,
+};
 use crate::cluster::primaries::subscriptions::ResolvedSubscription;
 use crate::cluster::restore::RestoreOutput;
 use crate::cluster::work::burst::Burst;
 use crate::cluster::work::comparison::ComparisonTable;
+use crate::cluster::work::dumps::{DumpDirectory, DumpFile};
 use crate::cluster::work::exam::{Grade, Trial};
 use crate::cluster::work::ledger::{Ack, IdRange, WriteIds};
 use crate::cluster::work::node_rows::ClusterReading;
@@ -60,6 +64,8 @@ pub struct LabConfig {
     pub readers: Option<ReaderPlan>,
     /// The writer stops when the disk of the nodes' data has fewer free bytes; 0 turns that off.
     pub disk_floor: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dump_directory: Option<DumpDirectory>,
     /// Set only by the migration of a recording that holds no decisions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old_rules: Option<BTreeSet<OldRule>>,
@@ -359,6 +365,8 @@ pub enum Milestone {
     UnloggedTables(NodeName, Result<Vec<String>, String>),
     /// The rows that only the rejoining node has were counted; nothing is deleted yet.
     Counted(WriteIds),
+    /// Rows of this node that the operation is about to discard were saved in this file, or couldn't be.
+    Dumped(NodeName, Result<DumpFile, String>),
     /// A statement is about to be sent to the backend with this process id.
     Sending(i32),
     /// A statement has ended, with or without an answer.
@@ -412,6 +420,8 @@ pub enum Msg {
     Watched(OpId, Vec<(NodeName, WatchAnswer)>),
     /// These nodes have answered the watched query since the [`Effect::ReadWatch`] with this time.
     WatchRead(Stamp, Vec<NodeName>),
+    /// The lab's own comparison of these two groups has started or ended.
+    RowsChecked([GroupName; 2], CheckProgress),
     /// The grade of an exam trial, and why.
     Graded(Trial, Grade, String),
     /// The answer to a goal's query: its one value, or why it has none.
@@ -504,6 +514,10 @@ pub enum Effect {
     ReadWatch(Stamp),
     /// Read a server's WAL beyond a fork; `NodeObservation::Wal` answers it.
     CountTransactions(WalRequest),
+    /// List a server's unlogged tables; `NodeObservation::EmptiedTables` answers it.
+    ListUnloggedTables(NodeName),
+    /// Compare the user's tables on two groups' primaries; `Msg::RowsChecked` answers it.
+    CheckRows([GroupName; 2], ReplicationPair),
     /// Run a goal's query; `Msg::Queried` answers it.
     Query(QueryRun, GoalQuery),
     /// Ask a node why its configuration files aren't in force; `Msg::Queried` answers it.

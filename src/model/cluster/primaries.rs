@@ -4,6 +4,7 @@ pub mod conflict_row;
 pub mod delivery;
 pub mod differences;
 pub mod row_changes;
+pub mod row_checks;
 pub mod row_gaps;
 pub mod schema_change;
 pub mod shared_rows;

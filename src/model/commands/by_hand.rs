@@ -6,10 +6,10 @@ use crate::cluster::command::{
     RuleCommand, ShellLine,
 };
 use crate::cluster::log::known_errors::REPLICATION_ROLE;
-use crate::cluster::log::known_errors::standby_fixes::START_AS_STANDBY;
 use crate::{Model, NodeName};
 
 const RELOAD: &str = "SELECT pg_reload_conf()";
+const START_AS_STANDBY: &str = "test -f $PGDATA/standby.signal && pg_ctl start";
 
 /// A lab command as real commands.
 #[derive(Clone, Debug, PartialEq, Eq)]

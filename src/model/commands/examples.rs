@@ -288,6 +288,7 @@ fn lab(command: &LabCommand) -> Option<String> {
     Some(match command {
         LabCommand::Sql(sql) => format!("on {}: `{}`", sql.node, sql.text),
         LabCommand::Verify => "on each server: `SELECT` the keys that your clients saw committed".to_owned(),
+        LabCommand::Discard(node) => format!("on {node}: leave out `pg_dumpall` before you rebuild it"),
         LabCommand::Heartbeat(on) => {
             format!(
                 "in your scheduler: {} a job that updates one row",

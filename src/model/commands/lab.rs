@@ -1,4 +1,4 @@
-//! Commands for the lab as a whole: heartbeat, `verify`, `reset` and SQL.
+//! Commands for the lab as a whole: heartbeat, `verify`, `reset`, `discard` and SQL.
 
 use crate::cluster::command::action::{Action, SqlRights};
 use crate::cluster::command::{CommandOrigin, LabCommand, Sql};
@@ -7,7 +7,9 @@ use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::sql_result::{SqlResult, summarize_result};
 use crate::cluster::nodes::topology::lab_identity_text;
 use crate::cluster::primaries::row_changes;
+use crate::cluster::work::crash::Crash;
 use crate::cluster::work::ledger::{WriteIds, count, format_first_ids, ids_difference, ids_union};
+use crate::cluster::work::loss_status::{ChangeLoss, Doubt, Loss};
 use crate::cluster::work::node_rows::ClusterReading;
 use crate::cluster::work::verdict::{self, SplitBrainSide, Verdict, Verification, VerificationInput};
 use crate::commands::checks::require_node;
@@ -29,11 +31,17 @@ impl CommandHandler for LabCommand {
                     None => Ok(()),
                 }
             }
+            Self::Discard(node) => require_node(model, node).map(drop),
             Self::Heartbeat(_) | Self::Verify | Self::Reset => Ok(()),
         }
     }
 
     fn confirmation_warning(&self, _: Model) -> String {
+        if let Self::Discard(node) = self {
+            return format!(
+                "If the next repair of {node} can't save the rows that only {node} has, they are gone for good."
+            );
+        }
         "All nodes will be discarded and the initial cluster rebuilt. Writes, timelines and added nodes will be lost."
             .to_owned()
     }
@@ -41,6 +49,12 @@ impl CommandHandler for LabCommand {
     fn start(&self, model: &mut ModelMut, origin: CommandOrigin) -> Result<Started, String> {
         Ok(Started::Work(match self.clone() {
             Self::Heartbeat(on) => return Ok(set_heartbeat(model, on)),
+            Self::Discard(node) => {
+                model.shared.dumps.give_up(&node);
+                model.failed_commands.clear();
+                let text = format!("the next repair of {node} goes ahead even if its rows can't be saved");
+                return Ok(Started::Immediate(text, Vec::new()));
+            }
             Self::Verify => Action::Verify(
                 model.members().map(|node| node.name.clone()).collect(),
                 model.view().wal_work(model.members(), None),
@@ -91,7 +105,7 @@ impl CommandHandler for LabCommand {
                     model.shared.statement_started(session, &sql.node, id, owner);
                 }
             }
-            Self::Heartbeat(_) => {}
+            Self::Heartbeat(_) | Self::Discard(_) => {}
         }
         Vec::new()
     }
@@ -110,7 +124,7 @@ impl CommandHandler for LabCommand {
                 model.shared.sql = Some((sql.node.clone(), result.clone()));
             }
             (Self::Reset, output) => return model.reset_state(output),
-            (Self::Verify | Self::Sql(_) | Self::Heartbeat(_), _) => {}
+            (Self::Verify | Self::Sql(_) | Self::Heartbeat(_) | Self::Discard(_), _) => {}
         }
         Vec::new()
     }
@@ -154,7 +168,7 @@ impl CommandHandler for LabCommand {
                     format!("the lab is back in its initial state after {seconds}"),
                 )
             }
-            (Self::Sql(_) | Self::Heartbeat(_), _) => (Tone::Plain, format!("{self}: done")),
+            (Self::Sql(_) | Self::Heartbeat(_) | Self::Discard(_), _) => (Tone::Plain, format!("{self}: done")),
         }
     }
 }
@@ -247,7 +261,28 @@ fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) 
     if verification.evaluated && reading.deleted.is_empty() {
         model.assign_lost_writes(&mut verification);
     }
+    add_other_losses(model.view(), &mut verification);
     model.verification = Some(verification);
+}
+
+/// Adds what the rows of the lab's clients don't show.
+fn add_other_losses(model: Model, verification: &mut Verification) {
+    let changes = model.primary_changes.iter();
+    let losses: Vec<Option<ChangeLoss>> = changes.map(|change| model.disclosed_loss_of(change)).collect();
+    verification.are_changes_lossless = losses.iter().all(|loss| loss.as_ref().is_some_and(Loss::is_nothing));
+    verification.primaries_may_differ |= model.may_users_rows_differ();
+    for loss in losses {
+        // The verdict describes a split brain itself.
+        if let Some(Loss::Unknown(doubt)) = loss
+            && !matches!(doubt, Doubt::SecondPrimary(_))
+        {
+            verification.doubt = Some(doubt);
+        }
+    }
+    if let Some(doubt) = model.crashes.iter().rev().find_map(Crash::doubt) {
+        verification.are_changes_lossless = false;
+        verification.doubt = Some(doubt);
+    }
 }
 
 /// The `DELETE`s on the writer's table that the servers have counted.

@@ -45,7 +45,7 @@ impl CommandHandler for MemberCommand {
             Self::Rejoin { node, .. } => rejoin::confirmation_warning(model, node),
             Self::Remove(n) => format!(
                 "{n} will be removed with all its data. {}This can't be undone.",
-                model.warn_of_discard("That", n).map_or_default(|warning| warning + " ")
+                model.warn_of_discard(n).map_or_default(|warning| warning + " ")
             ),
             Self::Follow { .. } | Self::FollowAll(_) | Self::Add { .. } | Self::AddFresh(_) | Self::AddEmpty(_) => {
                 String::new()
@@ -55,7 +55,7 @@ impl CommandHandler for MemberCommand {
 
     fn start(&self, model: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         let primary = || model.primary.clone().ok_or("there is no primary");
-        Ok(Started::Work(match self.clone() {
+        let action = match self.clone() {
             Self::Follow { standby, upstream } => Action::Follow { standby, upstream },
             Self::FollowAll(upstream) => Action::FollowAll {
                 standbys: follow::standbys_to_repoint(model.view(), &upstream),
@@ -85,6 +85,12 @@ impl CommandHandler for MemberCommand {
                 upstream: model.node(&node).and_then(|n| n.upstream.clone()),
                 node,
             },
+        };
+        Ok(Started::Work(match self {
+            Self::Rejoin { node, .. } | Self::Remove(node) => model.after_dump_of(node, action),
+            Self::Follow { .. } | Self::FollowAll(_) | Self::Add { .. } | Self::AddFresh(_) | Self::AddEmpty(_) => {
+                action
+            }
         }))
     }
 

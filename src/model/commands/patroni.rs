@@ -215,6 +215,10 @@ impl CommandHandler for PatroniCommand {
         if let Some(patroni) = &mut model.patroni {
             patroni.leadership.is_skipped |= *self == Self::SkipLease;
         }
+        // Patroni rewinds a node that has WAL of its own.
+        if let Self::Patroni(ServiceAction::Start, node) = self {
+            return Ok(Started::Work(model.after_dump_of(node, action)));
+        }
         Ok(Started::Work(action))
     }
 

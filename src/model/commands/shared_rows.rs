@@ -23,8 +23,16 @@ impl SharedRowsCommand {
         }
     }
 
+    /// The tables that a result covers. A plain `diff` stops after the lab's own table if its writes haven't arrived.
+    fn tables_covered_by(&self, result: &DiffResult) -> Option<&str> {
+        match self {
+            Self::Diff { table: None, .. } if !result.compared_tables.is_empty() => Some(ALL_TABLES),
+            _ => self.named_tables(),
+        }
+    }
+
     /// The group whose rows a `resolve` replaces.
-    fn replaced_group(&self) -> Option<&GroupName> {
+    pub(crate) fn replaced_group(&self) -> Option<&GroupName> {
         let Self::Resolve { sides, keep, .. } = self else {
             return None;
         };
@@ -33,10 +41,17 @@ impl SharedRowsCommand {
 
     /// The table whose rows it is about.
     pub(crate) fn table_name(&self) -> &str {
-        match self.named_tables() {
-            Some(ALL_TABLES) => "all published tables",
-            named => named.unwrap_or(ITEMS),
+        match self {
+            Self::Diff { table: None, .. } => describe_selection(Some(ALL_TABLES)),
+            _ => describe_selection(self.named_tables()),
         }
+    }
+}
+
+fn describe_selection(tables: Option<&str>) -> &str {
+    match tables {
+        Some(ALL_TABLES) => "all published tables",
+        named => named.unwrap_or(ITEMS),
     }
 }
 
@@ -82,11 +97,13 @@ impl CommandHandler for SharedRowsCommand {
         }
     }
 
-    fn confirmation_warning(&self, _: Model) -> String {
+    fn confirmation_warning(&self, model: Model) -> String {
         let [a, b] = self.named_groups();
         let other = self.replaced_group().unwrap_or(b);
+        let primary = model.shared.primaries.get(other);
+        let saving = primary.map_or_default(|node| model.announce_dump(node));
         format!(
-            "If a row in {} differs between {a} and {b}, {other}'s version will be discarded. So will any row that only {other} has.",
+            "If a row in {} differs between {a} and {b}, {other}'s version will be discarded. So will any row that only {other} has. {saving}",
             self.table_name()
         )
     }
@@ -100,10 +117,12 @@ impl CommandHandler for SharedRowsCommand {
             Self::Contend(_) => Action::Contend(pair),
             Self::Rehearse(_) => Action::Rehearse {
                 nodes: subscribed_primaries(model.view()),
+                dump: model.shared.request_dump(&pair.nodes[1]),
                 pair,
                 policy: model.shared.conflict_policy,
             },
             Self::Resolve { keep, table, .. } => Action::Resolve {
+                dump: model.shared.request_dump(&pair.nodes[usize::from(keep == a)]),
                 pair,
                 keep: usize::from(keep == b),
                 table: table.clone().filter(|table| table != ITEMS),
@@ -114,13 +133,13 @@ impl CommandHandler for SharedRowsCommand {
 
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
         if let Some(copies) = diff_result_of(ended.outcome) {
-            let tables = self.named_tables();
+            let tables = self.tables_covered_by(copies);
             let shared = &mut *model.shared;
             for (sides, result) in &copies.others {
-                shared.record_comparison(sides, tables, result);
+                shared.record_comparison(sides, result);
             }
             // This comes last, because the last comparison is the one that conditions and the picture refer to.
-            shared.record_comparison(self.named_groups(), tables, copies);
+            shared.record_comparison(self.named_groups(), copies);
             shared.record_conflict_row(self.named_groups(), conflict_of(ended.outcome));
 
             let sides = self.named_groups().each_ref();
@@ -218,11 +237,12 @@ impl SharedRowsCommand {
                 } else {
                     Tone::Warn
                 };
-                let text = format!("in {}, {}", self.table_name(), copies.describe([a, b]));
+                let tables = describe_selection(self.tables_covered_by(copies));
+                let text = format!("in {tables}, {}", copies.describe([a, b]));
                 if copies.has_converged() && model.shared.row_gaps.iter().any(|gap| gap.is_between([a, b])) {
                     return (
                         Tone::Warn,
-                        format!("{text}. Other tables may differ: `diff {a} {b} all` compares them"),
+                        format!("{text}. Other tables may differ: `diff {a} {b}` compares them"),
                     );
                 }
                 (tone, text)
@@ -327,11 +347,12 @@ fn conflict_outcome_table(
 }
 
 fn pair_of(model: Model, a: &GroupName, b: &GroupName) -> Result<ReplicationPair, String> {
-    let (a_to_b, b_to_a) = subscriptions_between(model, a, b)?;
-    Ok(ReplicationPair {
-        nodes: [a_to_b.publisher.clone(), a_to_b.subscriber.clone()],
-        subscriptions: [b_to_a.name(), a_to_b.name()],
-    })
+    let pair = model.shared.replication_pair(a, b);
+    pair.map_err(|[from, to]| describe_missing_subscription(from, to))
+}
+
+fn describe_missing_subscription(from: &GroupName, to: &GroupName) -> String {
+    format!("{to} does not subscribe to {from}: only groups that get each other's writes share rows")
 }
 
 /// The subscriptions from `a` to `b`, and from `b` to `a`.
@@ -360,9 +381,7 @@ fn subscriptions_between<'a>(
             .subscription_status
             .iter()
             .find(|subscription| subscription.from == *from && subscription.to == *to);
-        found.ok_or_else(|| {
-            format!("{to} does not subscribe to {from}: only groups that get each other's writes share rows")
-        })
+        found.ok_or_else(|| describe_missing_subscription(from, to))
     };
     Ok((subscription(a, b)?, subscription(b, a)?))
 }

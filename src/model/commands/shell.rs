@@ -3,10 +3,9 @@
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{CommandOrigin, ShellCommand};
 use crate::cluster::journal::Tone;
-use crate::cluster::messages::{Effect, OpOutput};
+use crate::cluster::messages::OpOutput;
 use crate::commands::checks::{require_no_pending_start, require_node};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use crate::diagnosis::repairs::saving::record_saving;
 use crate::{Model, ModelMut};
 
 impl CommandHandler for ShellCommand {
@@ -19,11 +18,6 @@ impl CommandHandler for ShellCommand {
     fn start(&self, _: &mut ModelMut, _: CommandOrigin) -> Result<Started, String> {
         let Self::Run { node, script } = self.clone();
         Ok(Started::Work(Action::Shell { node, script }))
-    }
-
-    fn on_success(&self, model: &mut ModelMut, done: &Completed<'_>) -> Vec<Effect> {
-        record_saving(model, &self.clone().into(), done.op.since);
-        Vec::new()
     }
 
     fn describe_completion(&self, _: Model, ended: &Completed<'_>) -> (Tone, String) {

@@ -141,8 +141,7 @@ impl CommandHandler for SubscriptionCommand {
             }
             (Self::Skip { from, to }, _) => {
                 let text = format!(
-                    "{to} is skipping that transaction from {from}. `diff {from} {to}` compares the shared items, \
-                     `verify` the writer's rows"
+                    "{to} is skipping that transaction from {from}. `diff {from} {to}` shows which rows differ"
                 );
                 (Tone::Warn, text)
             }

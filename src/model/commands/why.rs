@@ -2,18 +2,36 @@
 
 use crate::cluster::command::{CommandOrigin, WhyCommand};
 use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
+use crate::cluster::symptom::Level;
 use crate::commands::checks::require_node;
 use crate::commands::handler::{CommandHandler, Started, ValidationResult};
 use crate::diagnosis::explanation::Diagnosis;
 use crate::diagnosis::status::NodeStatus;
-use crate::{Model, ModelMut};
+use crate::{Model, ModelMut, Node};
 
 impl WhyCommand {
     /// The nodes that it asks about: the one that it names, else all of the group.
     pub fn statuses(&self, model: Model) -> Vec<NodeStatus> {
         let nodes = model.group.nodes.iter();
-        let asked = nodes.filter(|node| *self == Self::Cluster || *self == Self::Node(node.name.clone()));
+        let asked = nodes.filter(|node| self.is_about(node));
         asked.map(|node| model.status_of(node)).collect()
+    }
+
+    /// The findings that it asks about. Problems come first, and of those the ones that the lab can repair.
+    pub fn diagnoses(&self, model: Model) -> Vec<(Level, Diagnosis)> {
+        let mut findings = model.findings_by_urgency();
+        findings.retain(|finding| self.is_about(finding.node));
+
+        let in_words = findings
+            .iter()
+            .map(|finding| (finding.symptom.level(), model.diagnose(finding)));
+        let mut all: Vec<(Level, Diagnosis)> = in_words.collect();
+        all.sort_by_key(|(level, found)| (*level == Level::Warning, found.lab_commands().next().is_none()));
+        all
+    }
+
+    fn is_about(&self, node: &Node) -> bool {
+        *self == Self::Cluster || *self == Self::Node(node.name.clone())
     }
 }
 

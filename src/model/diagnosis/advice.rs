@@ -4,8 +4,8 @@
 //! fix with the step that has to come first. It offers a command only if the lab would accept it, and if it hasn't just
 //! failed. Following the advice must lead to a healthy cluster, which `tests/postgres/walk.rs` checks.
 //!
-//! For example, the fix for a second primary p is `rejoin p`. While p is running, the advice is `fence p`. If p has
-//! rows of the user's, it then is to dump them. If `rejoin p` fails, the advice becomes `rejoin p rebuild`.
+//! For example, the fix for a second primary p is `rejoin p`. While p is running, the advice is `fence p`. If
+//! `rejoin p` fails, the advice becomes `rejoin p rebuild`.
 
 use crate::cluster::archive::archiver::CommandKind;
 use crate::cluster::cause_name::CauseName;
@@ -18,9 +18,11 @@ use crate::cluster::log::known_errors::find_client_error;
 use crate::cluster::nodes::sample::Role;
 use crate::cluster::replication::takeover::Takeover;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{Diagnosis, rebuild, rejoin};
+use crate::commands::admit;
+use crate::diagnosis::analysis::{rebuild, rejoin};
 use crate::diagnosis::findings::{ArchiveCause, Cause, Finding, Subject};
 use crate::diagnosis::health::RETRY_MS;
+use crate::diagnosis::plan::{Caveat, Note, Plan, PlannedCommand};
 use crate::vocabulary::text::shell_quote_if_needed;
 use crate::{Model, Node, NodeName};
 
@@ -30,46 +32,29 @@ const RETRY_AFTER_MS: u64 = 60_000;
 /// The SQLSTATE of a duplicate key.
 const UNIQUE_VIOLATION: &str = "23505";
 
-/// A lab command, and what the user must know before running it.
-struct AdviceStep {
-    command: Command,
-    warning: Option<String>,
-}
-
-impl AdviceStep {
-    fn new(command: impl Into<Command>) -> Self {
-        Self {
-            command: command.into(),
-            warning: None,
-        }
-    }
-
-    /// `consequence` is the rest of a sentence that begins with the command.
-    fn with_warning(command: impl Into<Command>, consequence: &str) -> Self {
-        let command = command.into();
-        Self {
-            warning: Some(format!(" `{command}` {consequence}.")),
-            command,
-        }
-    }
-}
-
-impl Model<'_> {
+impl<'a> Model<'a> {
     /// The lab commands that `why` advises for this group, the most urgent first. They all lead to the same history.
     pub fn advice(self) -> Vec<Command> {
-        let mut findings = self.findings();
-        findings.sort_by_key(|finding| self.rank_of_finding(finding));
-
         let mut commands = Vec::new();
-        for finding in &findings {
-            let diagnosis = self.diagnose(finding);
-            for command in diagnosis.lab_alternative.into_iter().chain(diagnosis.lab_command) {
-                if !commands.contains(&command) {
-                    commands.push(command);
+        for finding in &self.findings_by_urgency() {
+            for command in self.plan_for(finding).commands() {
+                if !commands.contains(command) {
+                    commands.push(command.clone());
                 }
             }
         }
         commands
+    }
+
+    pub fn findings_by_urgency(self) -> Vec<Finding<'a>> {
+        let mut findings = self.findings();
+        findings.sort_by_key(|finding| self.rank_of_finding(finding));
+        findings
+    }
+
+    /// Whether the lab would accept a command now.
+    fn would_accept(self, command: &Command) -> bool {
+        admit::check_task_allows(self.shared, command).is_ok() && admit::admit_by_latest_samples(self, command).is_ok()
     }
 
     /// First there must be exactly one primary, which may need a standby for its election. Of the other nodes, the
@@ -100,37 +85,34 @@ impl Model<'_> {
     }
 
     /// Replaces the lab command that a finding's cause has named with the one to run now.
-    pub(super) fn choose_lab_commands(self, finding: &Finding, diagnosis: &mut Diagnosis) {
-        let group = self.group_name.as_ref();
-        if let Some(step) = self.replacement_of_primary(finding) {
-            diagnosis.explanation.extend(step.warning);
-            diagnosis.lab_alternative = Some(step.command.for_group(group));
+    pub(super) fn choose_lab_commands(self, finding: &Finding, plan: &mut Plan) {
+        let in_group = |planned: PlannedCommand| PlannedCommand {
+            command: planned.command.for_group(self.group_name.as_ref()),
+            ..planned
+        };
+        let fix = plan.command.take().or_else(|| self.fix_from_cluster(finding));
+        plan.command = fix.and_then(|fix| self.first_valid_step(fix)).map(in_group);
+
+        let would_crash = self.members().any(|node| self.is_overwritten(node));
+        let replacement = self.replacement_of_primary(finding).map(in_group);
+        let is_new = |planned: &PlannedCommand| plan.commands().all(|command| *command != planned.command);
+        if !would_crash {
+            plan.alternative = replacement.filter(is_new);
         }
+
         if self.is_automatic_failover_due()
             && finding.node.has_failed()
             && let Some(why) = self.sampled_earlier_rule_risk(&finding.node.name)
         {
-            diagnosis.explanation += &format!(" Once it responds, the failover may lose acknowledged writes: {why}.");
+            plan.notes.push(Note::FailoverMayLose(why));
         }
-
-        let named = diagnosis.lab_command.take();
-        let fix = named.map(AdviceStep::new).or_else(|| self.fix_from_cluster(finding));
-        if let Some(step) = fix.and_then(|fix| self.first_valid_step(fix)) {
-            diagnosis.explanation.extend(step.warning);
-            diagnosis.lab_command = Some(step.command.for_group(group));
-        }
-
-        let would_crash = self.members().any(|node| self.is_overwritten(node));
-        diagnosis
-            .lab_alternative
-            .take_if(|command| would_crash || diagnosis.lab_command.as_ref() == Some(command));
     }
 
     /// A step towards keeping another server than the lab's primary, or what has to come before it. The prerequisites of
     /// other commands protect that primary, so they only apply to a rejoin.
     pub(super) fn valid_command_towards(self, command: Command) -> Option<Command> {
         let command = if command.facts().is_rejoin() {
-            self.first_valid_step(AdviceStep::new(command))?.command
+            self.first_valid_step(PlannedCommand::new(command))?.command
         } else {
             Some(command).filter(|command| !self.has_just_failed(command) && self.would_accept(command))?
         };
@@ -138,9 +120,14 @@ impl Model<'_> {
     }
 
     /// What to run first on the way to `fix`; None if nothing would work now.
-    fn first_valid_step(self, fix: AdviceStep) -> Option<AdviceStep> {
+    fn first_valid_step(self, fix: PlannedCommand) -> Option<PlannedCommand> {
         let step = self.prerequisite_of(&fix.command).unwrap_or(fix);
         if self.has_just_failed(&step.command) {
+            // A more drastic step would fail to save the rows too.
+            let names = step.command.facts().names;
+            if names.iter().any(|name| self.shared.dumps.has_failed(name)) {
+                return None;
+            }
             return self.first_valid_step(fallback_for(&step.command)?);
         }
 
@@ -155,7 +142,7 @@ impl Model<'_> {
     }
 
     /// The command that must run before this one can succeed, or be safe.
-    fn prerequisite_of(self, command: &Command) -> Option<AdviceStep> {
+    fn prerequisite_of(self, command: &Command) -> Option<PlannedCommand> {
         let facts = command.facts();
         let node = self.node(facts.names.first()?)?;
         let primary = self.primary_node()?;
@@ -163,26 +150,20 @@ impl Model<'_> {
         if *command == PowerAction::Start.command_for(primary.name.clone())
             && let Some(rival) = self.primary_besides(primary)
         {
-            let consequence = format!(
-                "makes way for {}, which won't have the rows that were written on {rival}",
-                primary.name
-            );
-            return Some(AdviceStep::with_warning(
+            let caveat = Caveat::MakesWay {
+                primary: primary.name.clone(),
+                rival: rival.clone(),
+            };
+            return Some(PlannedCommand::with_caveat(
                 PowerAction::Stop.command_for(rival),
-                &consequence,
+                caveat,
             ));
         }
 
         let is_thaw = facts.effect_on(&node.name) == Some(ProcessEffect::Thaws);
         let is_former_primary = node.is_primary() && node.name != primary.name && self.has_own_system_identifier(node);
         if (is_thaw || facts.is_rejoin()) && is_former_primary && !node.is_down() && self.patroni.is_none() {
-            return Some(AdviceStep::new(HandoverCommand::Fence(node.name.clone())));
-        }
-
-        if facts.is_rejoin()
-            && let Some(saving) = self.saving_before_rejoin(node)
-        {
-            return Some(AdviceStep::new(saving));
+            return Some(PlannedCommand::new(HandoverCommand::Fence(node.name.clone())));
         }
 
         let rival = self.rival_primaries().next().filter(|_| node.name == primary.name);
@@ -193,11 +174,11 @@ impl Model<'_> {
             .shared
             .links
             .faults_in_both_directions(&node.name.clone().into(), &source.clone().into());
-        (needs_link && (up.blocks() || down.blocks())).then(|| AdviceStep::new(Command::HEAL))
+        (needs_link && (up.blocks() || down.blocks())).then(|| PlannedCommand::new(Command::HEAL))
     }
 
     /// The failover for a primary that has failed, unless that would wait or could lose synchronous writes.
-    fn replacement_of_primary(self, finding: &Finding) -> Option<AdviceStep> {
+    fn replacement_of_primary(self, finding: &Finding) -> Option<PlannedCommand> {
         const FAILURES: [Symptom; 5] = [
             Symptom::Down,
             Symptom::Frozen,
@@ -211,12 +192,9 @@ impl Model<'_> {
 
         let is_safe = || matches!(self.takeover(), Some(Takeover::By { .. })) && self.takeover_risk().is_none();
         let step = if self.patroni.is_some() {
-            AdviceStep::new(PatroniCommand::SkipLease)
+            PlannedCommand::new(PatroniCommand::SkipLease)
         } else if finding.node.has_failed() && self.rival_primaries().next().is_none() && is_safe() {
-            AdviceStep::with_warning(
-                HandoverCommand::Failover { allow_loss: false },
-                "replaces the primary instead, and loses any asynchronous writes that haven't reached a standby",
-            )
+            PlannedCommand::with_caveat(HandoverCommand::Failover { allow_loss: false }, Caveat::ReplacesPrimary)
         } else {
             return None;
         };
@@ -224,7 +202,7 @@ impl Model<'_> {
     }
 
     /// The fix for a finding whose cause names none.
-    fn fix_from_cluster(self, finding: &Finding) -> Option<AdviceStep> {
+    fn fix_from_cluster(self, finding: &Finding) -> Option<PlannedCommand> {
         if finding.symptom == Symptom::NoAnswer {
             self.fix_for_recovery_without_wal(finding.node)
         } else if finding.symptom == Symptom::FollowsRival && self.patroni.is_none() {
@@ -233,7 +211,7 @@ impl Model<'_> {
             None
         } else if finding.symptom == Symptom::Down && has_unknown_error(finding) && finding.node.is_standby() {
             // If the start fails, the next advice is to rejoin.
-            Some(AdviceStep::new(
+            Some(PlannedCommand::new(
                 PowerAction::Start.command_for(finding.node.name.clone()),
             ))
         } else if finding.cause == Cause::Rule {
@@ -251,7 +229,7 @@ impl Model<'_> {
 
     /// A standby that was rewound or copied accepts no connections until it has received some WAL. No sample can show
     /// its upstream yet, so the primary counts too.
-    fn fix_for_recovery_without_wal(self, node: &Node) -> Option<AdviceStep> {
+    fn fix_for_recovery_without_wal(self, node: &Node) -> Option<PlannedCommand> {
         let (_, why) = node.unreachable.as_ref()?;
         if find_client_error(&why.message)?.name != CauseName::StillRecovering || node.is_restored {
             return None;
@@ -259,12 +237,14 @@ impl Model<'_> {
 
         let mut sources = node.upstream.iter().chain(&self.primary);
         let source = sources.find(|source| self.has_blocked_link(&node.name, source))?;
-        let effect = format!("repairs its link to {source}, which can't carry any WAL now");
-        Some(AdviceStep::with_warning(Command::HEAL, &effect))
+        Some(PlannedCommand::with_caveat(
+            Command::HEAL,
+            Caveat::RepairsLinkTo(source.clone()),
+        ))
     }
 
     /// Gives a standby the primary as its upstream, if its own is down, gone, a former primary, or unable to serve it.
-    fn fix_for_lost_upstream(self, finding: &Finding) -> Option<AdviceStep> {
+    fn fix_for_lost_upstream(self, finding: &Finding) -> Option<PlannedCommand> {
         let standby = finding.node;
         let primary = self.group.primary_node().filter(|node| node.accepts_writes())?;
         let is_lost = match self.upstream_of(standby) {
@@ -282,7 +262,7 @@ impl Model<'_> {
         if may_move && self.can_follow(standby, primary) && !standby.follows(&primary.name) {
             Some(follow_step(standby, primary))
         } else if is_lost {
-            Some(AdviceStep::new(rejoin(&standby.name)))
+            Some(PlannedCommand::new(rejoin(&standby.name)))
         } else {
             self.last_resort_for(finding)
         }
@@ -294,16 +274,16 @@ impl Model<'_> {
     }
 
     /// A standby that is stuck for no known reason can start over, unless it may have the only copy of some writes.
-    fn last_resort_for(self, finding: &Finding) -> Option<AdviceStep> {
+    fn last_resort_for(self, finding: &Finding) -> Option<PlannedCommand> {
         let standby = finding.node;
         // Then neither it nor the primary could read what they had received after that point.
         let is_stuck_at_fork = finding.symptom == Symptom::NotReplaying && self.has_replayed_up_to_fork(standby);
         let is_safe = standby.is_standby() && (is_stuck_at_fork || !self.may_have_writes_that_primary_lacks(standby));
-        is_safe.then(|| AdviceStep::with_warning(rejoin(&standby.name), "is the last resort, if nothing else helps"))
+        is_safe.then(|| PlannedCommand::with_caveat(rejoin(&standby.name), Caveat::LastResort))
     }
 
     /// Repairs the archive after a split brain, or makes a gap in it irrelevant.
-    fn fix_for_archive(self, finding: &Finding) -> Option<AdviceStep> {
+    fn fix_for_archive(self, finding: &Finding) -> Option<PlannedCommand> {
         let primary = finding.node;
         let is_other_writer = |node: &Node| {
             node.name != primary.name
@@ -317,32 +297,36 @@ impl Model<'_> {
         // A second primary of the cluster has a finding and a fix of its own.
         if let Some(other) = self.nodes.iter().find(|node| is_other_writer(node)) {
             let stop = PowerAction::Stop.command_for(other.name.clone());
-            let effect = format!(
-                "keeps the restored copy {} from writing to the same archive",
-                other.name
-            );
-            return other.is_restored.then(|| AdviceStep::with_warning(stop, &effect));
+            let caveat = Caveat::StopsArchivingCopy(other.name.clone());
+            return other.is_restored.then(|| PlannedCommand::with_caveat(stop, caveat));
         }
 
         if let Some(id) = self.foreign_archive_timeline() {
-            return Some(set_aside_step(primary, &format!("{id:08X}*")));
+            return Some(self.set_aside_step(primary, &format!("{id:08X}*")));
         }
         if finding.symptom == Symptom::NotArchiving {
             // Two standbys that are promoted from one timeline can write different files with the same name.
             let file = primary.archiver()?.failing_file.as_ref()?;
             let has_clash = self.timelines.len() > 2 && has_found_different_file(finding);
-            return has_clash.then(|| set_aside_step(primary, &shell_quote_if_needed(file)));
+            return has_clash.then(|| self.set_aside_step(primary, &shell_quote_if_needed(file)));
         }
 
         let has_gap = matches!(
             finding.cause,
             Cause::Archive(ArchiveCause::Hole | ArchiveCause::MissingHistory(_))
         );
-        has_gap.then(|| AdviceStep::new(RestoreCommand::Backup { name: None, from: None }))
+        has_gap.then(|| PlannedCommand::new(RestoreCommand::Backup { name: None, from: None }))
+    }
+
+    /// Moves another primary's files out of the archive. The reload makes the archiver try again at once.
+    fn set_aside_step(self, primary: &Node, files: &str) -> PlannedCommand {
+        let aside = format!("~/archive-{}", self.timelines.len());
+        let script = format!("mkdir -p {aside} && mv \"$ARCHIVE\"/{files} {aside} && pg_ctl reload");
+        PlannedCommand::with_caveat(ShellLine::new(&primary.name, script), Caveat::SetsArchivedFilesAside)
     }
 
     /// Makes the primary's rule satisfiable. None if its standbys only need the fixes for their own findings.
-    fn fix_for_unmet_rule(self, primary: &Node) -> Option<AdviceStep> {
+    fn fix_for_unmet_rule(self, primary: &Node) -> Option<PlannedCommand> {
         let name = &primary.name;
         if self.primary.as_ref() != Some(name) || self.write_target_name() != Some(name) {
             return None;
@@ -364,27 +348,27 @@ impl Model<'_> {
 
         let is_missed = |removed: &&NodeName| self.node(removed).is_none() && rule.matches_standby(removed.as_str());
         if let Some(removed) = self.removed_nodes.iter().find(is_missed) {
-            return Some(AdviceStep::new(MemberCommand::Add {
+            return Some(PlannedCommand::new(MemberCommand::Add {
                 name: removed.clone(),
                 from: None,
             }));
         }
         if let Some(renamed) = carried_rule::with_standbys(&rule, others()) {
-            return Some(AdviceStep::with_warning(
+            return Some(PlannedCommand::with_caveat(
                 RuleCommand::Sync(renamed),
-                "replaces the names that match none of the lab's standbys",
+                Caveat::ReplacesUnknownNames,
             ));
         }
 
         let names: Vec<String> = others().map(|node| node.application_name().to_owned()).collect();
         let weaker = rule.with_list(names.len().min(required) as u32, names);
-        Some(AdviceStep::with_warning(
+        Some(PlannedCommand::with_caveat(
             RuleCommand::Sync(weaker),
-            "weakens the guarantee, so a failover could lose more; to keep it, add standbys instead",
+            Caveat::WeakensRule,
         ))
     }
 
-    fn fix_for_duplicate_key(self, finding: &Finding) -> Option<AdviceStep> {
+    fn fix_for_duplicate_key(self, finding: &Finding) -> Option<PlannedCommand> {
         let row = finding.subscription()?;
         let status = self
             .shared
@@ -399,10 +383,7 @@ impl Model<'_> {
             from: status.from.clone(),
             to: status.to.clone(),
         };
-        Some(AdviceStep::with_warning(
-            skip,
-            "discards that whole transaction on the subscriber",
-        ))
+        Some(PlannedCommand::with_caveat(skip, Caveat::SkipsTransaction))
     }
 }
 
@@ -410,8 +391,8 @@ fn has_unknown_error(finding: &Finding) -> bool {
     matches!(finding.cause, Cause::Logged(error) if error.known().is_none())
 }
 
-fn follow_step(standby: &Node, upstream: &Node) -> AdviceStep {
-    AdviceStep::new(MemberCommand::Follow {
+fn follow_step(standby: &Node, upstream: &Node) -> PlannedCommand {
+    PlannedCommand::new(MemberCommand::Follow {
         standby: standby.name.clone(),
         upstream: upstream.name.clone(),
     })
@@ -427,30 +408,16 @@ fn has_found_different_file(finding: &Finding) -> bool {
     finding.node.archive_command() == Some(CommandKind::Lab) && !error.lines().iter().any(is_other_step)
 }
 
-/// Moves another primary's files out of the archive. The reload makes the archiver try again at once.
-fn set_aside_step(primary: &Node, files: &str) -> AdviceStep {
-    let script = format!("mv \"$ARCHIVE\"/{files} \"$(mktemp -d ~/old.XXXXXX)\" && pg_ctl reload");
-    let warning = " The lab command moves the other primary's files out of the archive, so a restore can no longer \
-                   recover the writes that only that server had.";
-    AdviceStep {
-        command: ShellLine::new(&primary.name, script).into(),
-        warning: Some(warning.to_owned()),
-    }
-}
-
 /// The more drastic step for when this command has failed.
-fn fallback_for(failed: &Command) -> Option<AdviceStep> {
+fn fallback_for(failed: &Command) -> Option<PlannedCommand> {
     let facts = failed.facts();
     let node = facts.names.first()?;
     if facts.repoints || *failed == PowerAction::Start.command_for(node.clone()) {
-        return Some(AdviceStep::new(rejoin(node)));
+        return Some(PlannedCommand::new(rejoin(node)));
     }
     if *failed != rejoin(node).into() {
         return None;
     }
 
-    Some(AdviceStep::with_warning(
-        rebuild(node),
-        "goes ahead even if the rows can't be counted",
-    ))
+    Some(PlannedCommand::with_caveat(rebuild(node), Caveat::DoesNotCount))
 }

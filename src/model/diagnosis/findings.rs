@@ -10,7 +10,7 @@ use crate::cluster::nodes::sample::{LockWait, SenderRow, SlotRow};
 use crate::cluster::nodes::setup::SampledSubscription;
 use crate::cluster::nodes::standby_settings::PauseReason;
 use crate::cluster::symptom::{Level, Symptom};
-use crate::diagnosis::explanation::Diagnosis;
+use crate::diagnosis::analysis::Analysis;
 use crate::vocabulary::durations::format_elapsed;
 use crate::vocabulary::text::format_bytes;
 use crate::{Node, NodeName};
@@ -88,13 +88,13 @@ pub enum Cause<'a> {
     /// What else the lab has observed of Patroni and etcd.
     Patroni,
     /// The check that finds the symptom also explains it, as with a slot that nobody uses.
-    Explained(Box<Diagnosis>),
+    Explained(Box<Analysis>),
     Unknown,
 }
 
-impl From<Diagnosis> for Cause<'_> {
-    fn from(diagnosis: Diagnosis) -> Self {
-        Self::Explained(Box::new(diagnosis))
+impl From<Analysis> for Cause<'_> {
+    fn from(analysis: Analysis) -> Self {
+        Self::Explained(Box::new(analysis))
     }
 }
 

@@ -126,6 +126,9 @@ impl<'a> Model<'a> {
             self.check_subscriptions(node, &mut found);
             self.check_differences(node, &mut found);
             self.check_row_gaps(node, &mut found);
+            self.check_unreplicated_tables(node, &mut found);
+            self.check_parted_groups(node, &mut found);
+            self.check_crash(node, &mut found);
             self.check_subscription_loop(node, &mut found);
             self.check_retention(node, &mut found);
             server::check_copies(node, &mut found);

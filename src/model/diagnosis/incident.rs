@@ -6,6 +6,7 @@
 
 use acks::{AckLog, AckPeriod};
 use lanes::{Lane, LaneOwner, LaneState, SpanDetail};
+use recovery_points::RecoveryPoint;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::failover::handover::Handover;
@@ -18,6 +19,7 @@ pub mod acks;
 pub mod archive;
 pub mod diagram;
 pub mod lanes;
+mod recovery_points;
 mod sandbox_lanes;
 
 /// The log keeps at most this many incidents, and as many outages and losses.
@@ -53,11 +55,9 @@ pub struct Incident {
     run_start: Stamp,
     /// When `reset` removed it.
     run_end: Option<Stamp>,
-    /// When the last `verify` of this cluster read the primary.
-    verified_at: Option<Stamp>,
 }
 
-/// The time from a failure to the next acknowledged write: the recovery time (RTO).
+/// The time without an acknowledged write around a failure: the recovery time (RTO).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outage {
     pub from: Stamp,
@@ -95,6 +95,7 @@ pub struct IncidentLog {
     pub incidents: Vec<Incident>,
     pub outages: Vec<Outage>,
     pub losses: Vec<LossPeriod>,
+    recovery_points: Vec<RecoveryPoint>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     phases: Option<OutagePhases>,
     /// The log is complete up to this moment.
@@ -119,6 +120,12 @@ pub(crate) fn record_changes(model: &mut ModelMut) {
 
     let mut log = std::mem::take(&mut model.incidents);
     log.now = model.shared.now;
+    if let Some(handover) = model.handovers.last_mut() {
+        handover.blocked_since = handover
+            .blocked_since
+            .or(log.start_of_block_before(handover.started_at));
+    }
+
     if model.shared.is_resetting() {
         log.end_run();
     } else {
@@ -130,6 +137,7 @@ pub(crate) fn record_changes(model: &mut ModelMut) {
         log.record_rejoin(model.view());
         log.record_handover(model.view());
         log.record_losses(model.view());
+        log.record_recovery_points(model.view());
 
         let primaries = log
             .lanes
@@ -271,7 +279,6 @@ impl IncidentLog {
                 to: now,
                 run_start,
                 run_end: None,
-                verified_at: None,
             };
             push_bounded(&mut self.incidents, incident);
         }
@@ -442,6 +449,14 @@ impl IncidentLog {
         }
     }
 
+    /// When the clients were last answered, if their commits had been blocked for a while at the time of this fault.
+    fn start_of_block_before(&self, fault_at: Stamp) -> Option<Stamp> {
+        let lane = self.lanes.iter().find(|lane| lane.owner == LaneOwner::Clients)?;
+        let earlier = lane.spans.iter().rev().skip_while(|span| span.from >= fault_at);
+        let from = earlier.take_while(|span| span.state.is_outage()).last()?.from;
+        (fault_at.us_since(from) >= SAME_START_US).then_some(from)
+    }
+
     /// Records the outage that the last failover or switchover has measured. The journal and the lessons show that
     /// measurement, so it replaces the outages that overlap with it.
     fn record_handover(&mut self, model: Model) {
@@ -454,7 +469,7 @@ impl IncidentLog {
         }
 
         let outage = Outage {
-            from: handover.started_at,
+            from: handover.writes_stopped_at(),
             to: acked,
         };
 
@@ -554,9 +569,6 @@ impl IncidentLog {
 
         if let Some(from) = newly_found {
             self.extend_incident_back_to(from);
-        }
-        for incident in self.incidents.iter_mut().filter(|incident| incident.run_end.is_none()) {
-            incident.verified_at = Some(verification.at);
         }
     }
 

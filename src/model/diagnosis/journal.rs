@@ -6,7 +6,8 @@ use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::log::known_errors::{Remedy, find_client_error};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::symptom::{OngoingSymptom, Symptom};
-use crate::diagnosis::explanation::{Diagnosis, rejoin};
+use crate::diagnosis::analysis::rejoin;
+use crate::diagnosis::explanation::Diagnosis;
 use crate::diagnosis::findings::{Cause, FailoverObstacle, Finding, Subject};
 use crate::{Model, ModelMut, Node, Stamp};
 

@@ -3,14 +3,15 @@
 use crate::cluster::archive::segment::Segment;
 use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::{Command, MemberCommand, NodeCommand, ShellLine};
-use crate::cluster::log::known_errors::{
-    self, ABANDONED_TIMELINE, KnownError, LabFix, REPLICATION_ROLE, Remedy, Shell,
-};
+use crate::cluster::log::known_errors::steps::{Action, Line, Shell, show};
+use crate::cluster::log::known_errors::{self, ABANDONED_TIMELINE, KnownError, LabFix, REPLICATION_ROLE, Remedy};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::log::pattern::{self, Values};
 use crate::cluster::nodes::sample::SlotRow;
-use crate::diagnosis::explanation::{Diagnosis, explained, rebuild, rejoin};
+use crate::diagnosis::analysis::{Analysis, explained, rebuild, rejoin};
 use crate::diagnosis::findings::{Cause, Finding};
+use crate::diagnosis::plan::Step;
+use crate::diagnosis::plan::recipe::run_number;
 use crate::vocabulary::durations::format_elapsed;
 use crate::vocabulary::terms::WalStatus;
 use crate::{Model, Node, NodeName};
@@ -21,10 +22,10 @@ const RAISE_BY: u64 = 20;
 const TRY_LOGIN: &str = r#"psql -c "SELECT 1""#;
 
 impl<'a> Model<'a> {
-    pub(super) fn explain_error(self, finding: &Finding, error: &LoggedError) -> Diagnosis {
+    pub(super) fn explain_error(self, finding: &Finding, error: &LoggedError) -> Analysis {
         let node = finding.node;
         let is_restore = node.is_restored || node.sample.is_none() || error.is_about_a_backup();
-        let diagnosis = match error.known_with_values() {
+        let analysis = match error.known_with_values() {
             Some((known, values)) if is_restore => {
                 self.explain_known(finding, known.in_a_restore.unwrap_or(known), values)
             }
@@ -41,7 +42,7 @@ impl<'a> Model<'a> {
             Some((known, values)) => self.explain_known(finding, known, values),
             None => explained(CauseName::OtherError, "The lab has no explanation for this error."),
         };
-        diagnosis
+        analysis
             .quoting(Some(error))
             .with_evidence(self.observation_about(error))
     }
@@ -76,10 +77,10 @@ impl<'a> Model<'a> {
         Some(format!("the lab's archive has {state} complete copy of {segment}"))
     }
 
-    pub(super) fn explain_client_error(self, finding: &Finding, why: &str) -> Diagnosis {
-        let diagnosis = match known_errors::find_client_error(why) {
+    pub(super) fn explain_client_error(self, finding: &Finding, why: &str) -> Analysis {
+        let analysis = match known_errors::find_client_error(why) {
             Some(known) => self.explain_known(finding, known, Values::new()),
-            None => Diagnosis {
+            None => Analysis {
                 inspect: vec![ShellLine::new(&finding.node.name, TRY_LOGIN)],
                 ..explained(
                     CauseName::OtherError,
@@ -87,29 +88,30 @@ impl<'a> Model<'a> {
                 )
             },
         };
-        Diagnosis {
+        Analysis {
             evidence: vec![why.to_owned()],
-            ..diagnosis
+            ..analysis
         }
     }
 
     /// Fills in a row of the table. `logged` are the values from the error's own text.
-    fn explain_known(self, finding: &Finding, known: &KnownError, logged: Values) -> Diagnosis {
+    fn explain_known(self, finding: &Finding, known: &KnownError, logged: Values) -> Analysis {
         let mut values = self.values_of(finding);
         values.extend(logged);
 
         let value_of = |name: &str| values.get(name).map(String::as_str);
         let in_words = |name: &str| value_of(name).or(Some("the other server"));
-        let mut commands = self.fill_commands(finding, known.commands, &values);
         // No other standby is set to use that slot, so the lab can't tell whose connection has it.
-        if known.name == CauseName::SlotActive && values.get("slot") == values.get("own_slot") {
-            commands.clear();
-        }
+        let is_own_slot_active = known.name == CauseName::SlotActive && values.get("slot") == values.get("own_slot");
+        let commands = if is_own_slot_active { &[] } else { known.commands };
         let (fix, inspect) = if known.remedy == Remedy::Inspect {
-            (Vec::new(), commands)
+            (Vec::new(), self.fill_commands(finding, commands, &values))
         } else {
-            let inspect = known.inspect.map(|script| (Shell::Own, script));
-            (commands, self.fill_commands(finding, inspect.as_slice(), &values))
+            let inspect = known.inspect.map(|script| show(Shell::Own, script));
+            (
+                self.fill_steps(finding, commands, &values),
+                self.fill_commands(finding, inspect.as_slice(), &values),
+            )
         };
 
         let explanation = pattern::fill(known.explanation, in_words).unwrap_or_default();
@@ -121,7 +123,7 @@ impl<'a> Model<'a> {
         // Patroni includes this file, and doesn't write it, so editing it doesn't fight Patroni.
         let is_in_base_file = value_of("file").is_some_and(|path| path.ends_with("/postgresql.base.conf"));
         let remedy = if is_in_base_file { Remedy::Other } else { known.remedy };
-        Diagnosis {
+        Analysis {
             fix,
             inspect,
             remedy,
@@ -188,6 +190,7 @@ impl<'a> Model<'a> {
         let user = finding.node.source().and_then(|source| source.user.as_deref());
         let mut values = Values::from([
             ("node", finding.node.name.to_string()),
+            ("run", run_number(finding.node).to_string()),
             ("application", self.application_name_for(finding.node)),
             ("user", user.unwrap_or(REPLICATION_ROLE).to_owned()),
         ]);
@@ -253,30 +256,41 @@ impl<'a> Model<'a> {
         sample.slots.iter().find(|row| row.name == slot)
     }
 
-    /// Fills in commands of the table. There are none if one of them lacks a value, or would need to quote it.
-    pub(super) fn fill_commands(
-        self,
-        finding: &Finding,
-        commands: &[(Shell, &'static str)],
-        values: &Values,
-    ) -> Vec<ShellLine> {
+    /// Fills in commands of the table that only show something.
+    pub(super) fn fill_commands(self, finding: &Finding, commands: &[Line], values: &Values) -> Vec<ShellLine> {
+        let lines = self.recipe(&self.fill_steps(finding, commands, values));
+        lines.into_iter().map(Into::into).collect()
+    }
+
+    /// Fills in steps of the table. There are none if one of them lacks a value, or would need to quote it.
+    pub(super) fn fill_steps(self, finding: &Finding, lines: &[Line], values: &Values) -> Vec<Step> {
         let plain_value = |name: &str| {
             let value = values.get(name)?;
             is_plain(name, value).then_some(value.as_str())
         };
-        let mut lines = Vec::new();
-        for (shell, script) in commands {
+        let fill = |action: Action<&'static str>| {
+            Some(match action {
+                Action::Server(action) => Action::Server(action),
+                Action::Run { purpose, script } => Action::Run {
+                    purpose: pattern::fill(purpose, plain_value)?,
+                    script: pattern::fill(script, plain_value)?,
+                },
+            })
+        };
+
+        let mut steps = Vec::new();
+        for (shell, action) in lines {
             let Some(nodes) = self.nodes_of_shell(finding, *shell) else {
                 return Vec::new();
             };
             for node in nodes {
-                let Some(script) = pattern::fill(script, plain_value) else {
+                let Some(action) = fill(*action) else {
                     return Vec::new();
                 };
-                lines.push(ShellLine::new(&node, script));
+                steps.push(Step { node, action });
             }
         }
-        lines
+        steps
     }
 
     /// The nodes on which a command of the table is typed; None if one that it needs is unknown.

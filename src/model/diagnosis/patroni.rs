@@ -3,10 +3,12 @@
 use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::patroni::repair_command;
 use crate::cluster::command::{Command, PatroniCommand, PowerAction, ShellLine};
+use crate::cluster::log::known_errors::steps::ServerAction;
 use crate::cluster::patroni::{ExitReason, Member, Patroni, SCOPE, Service, SynchronousMode};
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{Diagnosis, explained};
+use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Cause, Finding};
+use crate::diagnosis::plan::Step;
 use crate::{Model, Node, NodeName};
 
 /// An election takes less than this.
@@ -87,10 +89,10 @@ impl<'a> Model<'a> {
     }
 
     /// Explains a problem of a node's Patroni.
-    pub(crate) fn explain_patroni_problem(self, finding: &Finding) -> Diagnosis {
+    pub(crate) fn explain_patroni_problem(self, finding: &Finding) -> Analysis {
         let name = &finding.node.name;
         let Some(patroni) = &self.patroni else {
-            return Diagnosis::default();
+            return Analysis::default();
         };
 
         let member = patroni.member(name);
@@ -120,14 +122,14 @@ impl<'a> Model<'a> {
                 "Nothing will renew a leader key for {name}, demote it or repoint it. PostgreSQL is left as it is."
             );
             let service = Service::Patroni(name.clone());
-            Diagnosis {
+            Analysis {
                 lab_command: repair_command(patroni, &service),
                 ..explained(CauseName::PatroniStopped, text)
             }
         }
     }
 
-    fn explain_etcd(self, patroni: &Patroni, name: &NodeName) -> Diagnosis {
+    fn explain_etcd(self, patroni: &Patroni, name: &NodeName) -> Analysis {
         let (cause, why) = if !patroni.has_quorum() {
             let running = patroni.running_etcd_members();
             let text = format!(
@@ -159,7 +161,7 @@ impl<'a> Model<'a> {
     }
 
     /// Why a node doesn't take the leader key.
-    fn explain_vacancy(self, patroni: &Patroni, name: &NodeName) -> Diagnosis {
+    fn explain_vacancy(self, patroni: &Patroni, name: &NodeName) -> Analysis {
         let keys = &patroni.keys;
         if keys.config.is_paused {
             let text = "The cluster is paused, so Patroni won't promote a standby. Once it is resumed, one may be \
@@ -206,7 +208,7 @@ impl<'a> Model<'a> {
         }
         text += &self.advise_on_manual_failover(patroni).unwrap_or_default();
 
-        Diagnosis {
+        Analysis {
             lab_command: stopped.map(|(_, command)| command),
             ..inspecting(name, "patronictl list", explained(cause, text))
         }
@@ -259,14 +261,14 @@ fn with_start_command(patroni: &Patroni, name: &NodeName) -> Option<(NodeName, C
 }
 
 /// Explains a running Patroni that has no data directory to start.
-fn explain_missing_data(member: &Member) -> Diagnosis {
+fn explain_missing_data(member: &Member) -> Analysis {
     let name = &member.name;
     if let Some(error) = member.copy_error()
         && !member.waits_for_bootstrap()
     {
         let text = "Patroni is trying to copy the leader with pg_basebackup, but the copy keeps failing. It logs in \
                     with postgresql.authentication.replication from its patroni.yml.";
-        return Diagnosis {
+        return Analysis {
             evidence: vec![error.to_owned()],
             ..inspecting(name, SHOW_LOG, explained(CauseName::PatroniCopyFails, text))
         };
@@ -281,24 +283,24 @@ fn explain_missing_data(member: &Member) -> Diagnosis {
 }
 
 /// Explains why a Patroni has ended on its own, and how to start it again.
-fn explain_exit(name: &NodeName, reason: &ExitReason) -> Diagnosis {
-    let diagnosis = match reason {
+fn explain_exit(name: &NodeName, reason: &ExitReason) -> Analysis {
+    let analysis = match reason {
         ExitReason::Watchdog { timeout_s } => explained(
             CauseName::PatroniWatchdogFired,
             format!("Its watchdog got no keepalive from Patroni for {timeout_s} s, and has killed the whole node."),
         ),
-        ExitReason::Error(lines) => Diagnosis {
+        ExitReason::Error(lines) => Analysis {
             evidence: lines.iter().map(|line| format!("Patroni: {line}")).collect(),
             ..explain_error(name, &lines.concat())
         },
     };
-    Diagnosis {
+    Analysis {
         lab_command: Some(PowerAction::Start.command_for(name.clone())),
-        ..diagnosis
+        ..analysis
     }
 }
 
-fn explain_error(name: &NodeName, error: &str) -> Diagnosis {
+fn explain_error(name: &NodeName, error: &str) -> Analysis {
     if error.contains("system ID mismatch") {
         return explain_other_cluster(name);
     }
@@ -320,14 +322,14 @@ fn explain_error(name: &NodeName, error: &str) -> Diagnosis {
     }
 }
 
-fn inspecting(name: &NodeName, script: &str, diagnosis: Diagnosis) -> Diagnosis {
-    Diagnosis {
+fn inspecting(name: &NodeName, script: &str, analysis: Analysis) -> Analysis {
+    Analysis {
         inspect: vec![ShellLine::new(name, script)],
-        ..diagnosis
+        ..analysis
     }
 }
 
-fn explain_other_scope(name: &NodeName, scope: &str) -> Diagnosis {
+fn explain_other_scope(name: &NodeName, scope: &str) -> Analysis {
     let text = format!(
         "Its scope is {scope}, not {SCOPE}. So it has a leader key of its own, and doesn't see the others. Correct \
          ~/patroni.yml, then `stop {name}` and `start {name}`."
@@ -339,12 +341,12 @@ fn explain_other_scope(name: &NodeName, scope: &str) -> Diagnosis {
     )
 }
 
-fn explain_other_cluster(name: &NodeName) -> Diagnosis {
+fn explain_other_cluster(name: &NodeName) -> Analysis {
     let text = "Its data directory comes from a different run of initdb, so Patroni has exited. With an empty \
-                directory, Patroni copies the leader when it starts. So move the directory away first, and then \
+                directory, Patroni copies the leader when it starts. So move its contents away first, and then \
                 start Patroni: both steps are needed.";
-    Diagnosis {
-        fix: vec![ShellLine::new(name, "mv $PGDATA $(mktemp -d ~/old.XXXXXX)")],
+    Analysis {
+        fix: vec![Step::server(name, ServerAction::MoveData)],
         ..explained(CauseName::PatroniOtherCluster, text)
     }
 }

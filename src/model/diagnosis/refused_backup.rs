@@ -3,30 +3,33 @@
 
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::Diagnosis;
 use crate::diagnosis::findings::Finding;
-use crate::{Model, Node};
+use crate::{Model, Node, NodeName, Stamp};
+
+#[derive(Clone, Debug)]
+pub(super) struct RefusedBackup {
+    pub server: NodeName,
+    pub at: Stamp,
+    /// See `KnownError::for_base_backup`.
+    pub advice: &'static str,
+    pub evidence: String,
+}
 
 impl<'a> Model<'a> {
-    /// Adds the last refusal to the diagnosis of a node that may be waiting for its copy.
-    pub(super) fn add_refused_backup(self, finding: &Finding, diagnosis: &mut Diagnosis) {
+    /// The last refusal, if this node may be waiting for its copy.
+    pub(super) fn refused_backup(self, finding: &Finding) -> Option<RefusedBackup> {
         if !matches!(finding.symptom, Symptom::Empty | Symptom::Down) || self.patroni.is_some() {
-            return;
+            return None;
         }
-        let Some((server, refusal)) = self.last_unattributed_refusal() else {
-            return;
-        };
-        let advice = refusal.known().and_then(|known| known.for_base_backup);
-        if let Some(advice) = advice
-            && refusal.at > finding.node.state_since
-        {
-            let name = &finding.node.name;
-            let server = &server.name;
-            let time = refusal.at.format_elapsed();
-            diagnosis.explanation +=
-                &format!(" {server} refused a connection at {time}. If that was {name}'s pg_basebackup, {advice}");
-            diagnosis.evidence.push(format!("on {server}: {}", refusal.quote()));
-        }
+
+        let (server, refusal) = self.last_unattributed_refusal()?;
+        let advice = refusal.known()?.for_base_backup?;
+        (refusal.at > finding.node.state_since).then(|| RefusedBackup {
+            server: server.name.clone(),
+            at: refusal.at,
+            advice,
+            evidence: format!("on {}: {}", server.name, refusal.quote()),
+        })
     }
 
     /// The last refusal by any server, unless a running standby or subscriber has logged the same error.

@@ -7,18 +7,20 @@
 //! |---|---|
 //! | `rule` | decides which of the two to keep first |
 //! | `going_back` | the commands that make the challenger the primary |
-//! | `saving` | what a rejoin discards, and the commands that save it first |
-//! | `wording` | puts all that into a diagnosis, a warning or a suggestion |
+//! | `saving` | what a rejoin discards, and when the lab or a recipe saves that first |
+//! | `planning` | puts all that into a plan |
+//! | `wording` | the sentences for a diagnosis, a warning or a suggestion |
 //!
 //! One finding presents both repairs. If going back comes first, every other finding that would rebuild or repoint a
 //! server refers to that one, so a report never leads both ways.
 //!
 //! # Example
 //!
-//! p has 70 rows that s1 lacks, is killed, and s1 is promoted. The clients use s1, so the first repair keeps s1: it dumps
-//! p's rows, and then rejoins p. The second one stops s1, and starts p.
+//! p has 70 rows that s1 lacks, is killed, and s1 is promoted. The clients use s1, so the first repair keeps s1: it rejoins
+//! p, which saves those rows first. The second one stops s1, and starts p.
 
 mod going_back;
+mod planning;
 pub mod rule;
 pub mod saving;
 mod wording;
@@ -111,10 +113,10 @@ impl<'a> Model<'a> {
         };
         let findings = self.findings_of(repairs.presenting_node());
         let finding = findings.iter().find(|finding| self.presents(&repairs, finding));
-        let second = finding.and_then(|finding| self.diagnose(finding).other_repair?.lab_command);
+        let second = finding.and_then(|finding| self.plan_for(finding).other?.command);
 
-        let after_saving = super::explanation::rejoin(&repairs.list[0].rebuilds.name).into();
-        [after_saving].into_iter().chain(second).collect()
+        let last_step = super::analysis::rejoin(&repairs.list[0].rebuilds.name).into();
+        [last_step].into_iter().chain(second).collect()
     }
 
     fn sides(self) -> Option<Sides<'a>> {

@@ -5,23 +5,18 @@ use crate::Model;
 use crate::cluster::cause_name::CauseName;
 use crate::cluster::log::known_errors::Remedy;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{Diagnosis, explained};
+use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Cause, Finding, Subject};
 
 impl Model<'_> {
-    pub(super) fn point_at_current_primary(self, finding: &Finding, diagnosis: &mut Diagnosis) {
-        let corrected = self.advice_for_current_primary(finding, diagnosis);
-        let Some(corrected) = corrected.or_else(|| self.advice_below_lagging_upstream(finding, diagnosis)) else {
-            return;
-        };
-        diagnosis.explanation = corrected.explanation;
-        diagnosis.fix = corrected.fix;
-        diagnosis.lab_command = corrected.lab_command;
-        diagnosis.remedy = corrected.remedy;
+    /// None if the usual analysis is right.
+    pub(super) fn analysis_after_change(self, finding: &Finding, usual: &Analysis) -> Option<Analysis> {
+        let corrected = self.advice_for_current_primary(finding, usual);
+        corrected.or_else(|| self.advice_below_lagging_upstream(finding, usual))
     }
 
     /// Keeps a standby from being rebuilt from another one that merely has less of the same WAL.
-    fn advice_below_lagging_upstream(self, finding: &Finding, usual: &Diagnosis) -> Option<Diagnosis> {
+    fn advice_below_lagging_upstream(self, finding: &Finding, usual: &Analysis) -> Option<Analysis> {
         let standby = finding.node;
         let upstream = self.upstream_of(standby).filter(|upstream| upstream.is_standby())?;
         let has_same_history = standby.history.is_some() && standby.history == upstream.history;
@@ -34,7 +29,7 @@ impl Model<'_> {
     }
 
     /// None if the usual advice is right.
-    fn advice_for_current_primary(self, finding: &Finding, usual: &Diagnosis) -> Option<Diagnosis> {
+    fn advice_for_current_primary(self, finding: &Finding, usual: &Analysis) -> Option<Analysis> {
         let standby = finding.node;
         let primary = self.primary_node().filter(|primary| primary.accepts_writes())?;
         let is_about_stream = matches!(

@@ -15,13 +15,11 @@ mod unsettled;
 pub use self::unsettled::Unsettled;
 use crate::cluster::failover::lost_writes::{CountedLoss, EarlierLoss};
 use crate::cluster::failover::primary_change::{ChangeKind, PrimaryChange};
-use crate::cluster::failover::transactions::TransactionCount;
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry};
 use crate::cluster::network::links::LinkEnd;
 use crate::cluster::nodes::topology::{GroupName, RegionName};
 use crate::cluster::symptom::{Badge, Level};
-use crate::cluster::work::ledger;
-use crate::cluster::work::loss_estimate::LossEstimate;
+use crate::cluster::work::loss_status::{ChangeLoss, ClientLoss, Loss, LostWork};
 use crate::cluster::work::stale_share::StaleShare;
 use crate::cluster::work::verdict::Verification;
 use crate::{Fault, Lab, Model, Node, NodeName, Stamp};
@@ -53,9 +51,9 @@ pub enum Situation {
     WentBack(NodeName),
     /// This failover has lost acknowledged writes or other committed transactions. Without one, the last `verify` has
     /// found the primary to lack some.
-    LostWrites(Option<Failover>, Loss),
-    /// This failover is not known to have lost anything.
-    FailedOver(Failover, Loss),
+    LostWrites(Option<Failover>, LostWork),
+    /// This failover is not known to have lost anything. A lesson may withhold the answer.
+    FailedOver(Failover, Option<ChangeLoss>),
     /// The group's primary is down, and its clients write to this group meanwhile.
     ClientsMoved(GroupName),
     /// So many of the latest reads have missed acknowledged writes.
@@ -77,75 +75,13 @@ pub struct Failover {
     pub outage_us: Option<u64>,
     /// What had been lost before it.
     pub earlier_loss: Option<EarlierLoss>,
-    /// The other committed transactions that it has lost. None until they are counted, and in a lesson until `verify`.
-    pub transactions: Option<Box<TransactionCount>>,
-    /// How many of those had been lost before it.
+    /// How many other committed transactions had been lost before it.
     pub earlier_transactions: u64,
 }
 
 impl Failover {
     pub fn has_earlier_loss(&self) -> bool {
         self.earlier_loss.is_some() || self.earlier_transactions > 0
-    }
-}
-
-/// What a change of the primary has done to the commits. The state line and the old primary's bar both show it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    Lossy,
-    /// No acknowledged write and no transaction of the user's is known or estimated to be lost.
-    Lossless,
-    Unknown,
-}
-
-impl Outcome {
-    /// `transactions` are those beyond the fork; None until they have been counted.
-    pub fn of(loss: Loss, transactions: Option<&TransactionCount>) -> Self {
-        if loss.is_loss() || transactions.is_some_and(|count| count.transactions > 0) {
-            return Self::Lossy;
-        }
-        let Some(count) = transactions.filter(|count| !count.may_have_uncounted_rows()) else {
-            return Self::Unknown;
-        };
-
-        // If the clients have writes beyond the fork, an estimate can't tell that none of them was acknowledged.
-        match loss {
-            Loss::Counted(_)
-            | Loss::CountedWithEarlier(_)
-            | Loss::Estimated(LossEstimate::Nothing | LossEstimate::NothingIfSynchronous) => Self::Lossless,
-            Loss::Estimated(LossEstimate::About(_)) if count.client_writes == 0 => Self::Lossless,
-            Loss::Estimated(_) => Self::Unknown,
-        }
-    }
-}
-
-/// The acknowledged writes that the primary lacks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Loss {
-    /// `verify` has counted this many.
-    Counted(u64),
-    /// It has counted this many, but an earlier failover may have lost some of them.
-    CountedWithEarlier(u64),
-    Estimated(LossEstimate),
-}
-
-impl Loss {
-    /// Whether any write is known or estimated to be missing.
-    pub fn is_loss(self) -> bool {
-        match self {
-            Self::Counted(lost) | Self::CountedWithEarlier(lost) => lost > 0,
-            Self::Estimated(estimate) => estimate.is_loss(),
-        }
-    }
-}
-
-impl From<&CountedLoss> for Loss {
-    fn from(counted: &CountedLoss) -> Self {
-        if counted.perhaps_earlier.is_empty() {
-            Self::Counted(ledger::count(&counted.writes))
-        } else {
-            Self::CountedWithEarlier(counted.at_most())
-        }
     }
 }
 
@@ -230,6 +166,9 @@ impl Lab {
             {
                 worst = (model, situation);
             }
+        }
+        if worst.1 == Situation::Ok && self.do_watched_primaries_differ() {
+            worst.1 = Situation::Settling(Unsettled::RowsDiffer);
         }
         worst
     }
@@ -335,12 +274,16 @@ impl Model<'_> {
 
         let Some(change) = change else {
             let verification = verification.filter(|verification| verification.has_loss())?;
-            return Some(Situation::LostWrites(None, Loss::Counted(verification.lost)));
+            let work = LostWork {
+                writes: ClientLoss::Counted(verification.lost),
+                transactions: verification.lost_transactions.clone().map(Box::new),
+            };
+            return Some(Situation::LostWrites(None, work));
         };
-        let (failover, loss) = self.result_of(change);
-        Some(match Outcome::of(loss, failover.transactions.as_deref()) {
-            Outcome::Lossy => Situation::LostWrites(Some(failover), loss),
-            Outcome::Lossless | Outcome::Unknown => Situation::FailedOver(failover, loss),
+        let failover = self.result_of(change);
+        Some(match self.disclosed_loss_of(change) {
+            Some(Loss::Lost(work)) => Situation::LostWrites(Some(failover), work),
+            loss => Situation::FailedOver(failover, loss),
         })
     }
 
@@ -352,39 +295,21 @@ impl Model<'_> {
         self.stale_reads().is_some() || !self.other_troubles().iter().all(Trouble::is_warning)
     }
 
-    /// The outcome of the change that has left this server's history behind, if there is one.
-    pub fn outcome_for(self, node: &Node) -> Option<Outcome> {
-        let (failover, loss) = self.result_of(self.change_that_abandoned(node)?);
-        let outcome = Outcome::of(loss, failover.transactions.as_deref());
-        // A second primary may acknowledge a write at any moment.
-        if outcome == Outcome::Lossless && self.rival_primaries().next().is_some() {
-            return Some(Outcome::Unknown);
-        }
-        Some(outcome)
-    }
-
-    fn result_of(self, change: &PrimaryChange) -> (Failover, Loss) {
+    fn result_of(self, change: &PrimaryChange) -> Failover {
         // A lesson may ask what was lost, so it gets no estimates.
         let has_estimates = self.shared.script.is_none();
-        let may_count = (has_estimates || change.counted.is_some()) && !self.shared.disclosure().hides_causes;
-        let transactions = self.transactions_lost_by(change).filter(|_| may_count);
-        let lost_now = transactions.as_ref().map_or(0, |count| count.transactions);
-        let lost_in_all = self.lost_transactions().filter(|_| may_count);
-        let failover = Failover {
-            transactions: transactions.map(Box::new),
-            earlier_transactions: lost_in_all.map_or(0, |count| count.transactions.saturating_sub(lost_now)),
+        let lost_now = self.transactions_lost_by(change).map_or(0, |count| count.transactions);
+        let lost_in_all = match self.disclosed_lost_transactions() {
+            Some(count) if has_estimates || change.counted.is_some() => count.transactions,
+            _ => 0,
+        };
+        Failover {
+            earlier_transactions: lost_in_all.saturating_sub(lost_now),
             primary: change.new.clone(),
             is_switchover: change.kind == ChangeKind::Switchover,
             outage_us: change.outage_us,
             earlier_loss: self.earlier_loss().filter(|loss| loss.is_counted || has_estimates),
-        };
-        let loss = match &change.counted {
-            Some(counted) if counted.at_most() > 0 => Loss::from(counted),
-            Some(_) => Loss::Counted(0),
-            None if has_estimates => Loss::Estimated(self.estimate_loss_by(change)),
-            None => Loss::Estimated(LossEstimate::Unknown),
-        };
-        (failover, loss)
+        }
     }
 
     /// Whether the state line is about this promotion. After an action, a new `verify` brings the promotion back only

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::symptom::Symptom;
+use crate::cluster::work::loss_status::LossStatus;
 use crate::cluster::work::stale_share::StaleShare;
 use crate::diagnosis::explanation::Diagnosis;
 use crate::diagnosis::findings::Finding;
@@ -21,6 +22,9 @@ pub struct ClusterStatus {
     #[serde(default)]
     pub overloaded: bool,
     pub nodes: Vec<NodeStatus>,
+    /// What each change of the primary has lost, and whether each pair of primaries has the same rows.
+    #[serde(default)]
+    pub losses: Vec<LossStatus>,
 }
 
 /// The state of one node.
@@ -94,6 +98,7 @@ impl Lab {
                 && problems.all(|problem| problem.state == Symptom::Empty.word()),
             overloaded: self.shared.is_overloaded,
             nodes,
+            losses: self.loss_statuses(),
         }
     }
 }

@@ -2,19 +2,21 @@
 //! holds now: simply starting it may give a second primary, or one that has gone back in time.
 
 use crate::cluster::cause_name::CauseName;
-use crate::cluster::command::{HandoverCommand, PowerAction, ShellLine};
-use crate::cluster::log::known_errors::standby_fixes::{COPY_INTO_EMPTY, REBUILD, REWIND, START_COPY_AS_STANDBY};
-use crate::cluster::log::known_errors::{Remedy, START_SERVER, Shell};
-use crate::diagnosis::explanation::{Diagnosis, explained, rebuild, rejoin};
+use crate::cluster::command::HandoverCommand;
+use crate::cluster::log::known_errors::Remedy;
+use crate::cluster::log::known_errors::standby_fixes::{
+    COPY_INTO_EMPTY, DROP_UNUSED_SLOTS, REBUILD, REMOVE_SIGNAL, REWIND, START_COPY_AS_STANDBY,
+};
+use crate::cluster::log::known_errors::steps::{Line, ServerAction};
+use crate::diagnosis::analysis::{Analysis, explained, rebuild, rejoin};
 use crate::diagnosis::findings::Finding;
+use crate::diagnosis::plan::Step;
+use crate::diagnosis::repairs::saving::Discard;
 use crate::{Model, Node, NodeName};
-
-const REMOVE_SIGNAL: &str = "rm $PGDATA/standby.signal";
-const CREATE_SIGNAL: &str = "touch $PGDATA/standby.signal";
 
 impl Model<'_> {
     /// `how` says how the server has ended.
-    pub(super) fn explain_stop(self, finding: &Finding, cause: CauseName, how: &str) -> Diagnosis {
+    pub(super) fn explain_stop(self, finding: &Finding, cause: CauseName, how: &str) -> Analysis {
         let node = finding.node;
         if node.is_running() {
             return explained(cause, how);
@@ -27,17 +29,17 @@ impl Model<'_> {
             None => None,
         };
         match special_case {
-            Some(diagnosis) => Diagnosis {
+            Some(analysis) => Analysis {
                 cause,
-                explanation: format!("{how} {}", diagnosis.explanation),
-                ..diagnosis
+                explanation: format!("{} {how}", analysis.explanation),
+                ..analysis
             },
-            None => explained(cause, how).fixed_by(self, PowerAction::Start.command_for(node.name.clone())),
+            None => explained(cause, how).fixed_by_starting(&node.name),
         }
     }
 
     /// None if it can simply be started.
-    fn explain_stopped_primary(self, node: &Node) -> Option<Diagnosis> {
+    fn explain_stopped_primary(self, node: &Node) -> Option<Analysis> {
         let directory = node.data_directory()?;
         let name = &node.name;
         let has_standby = self.members().any(Node::is_standby);
@@ -48,14 +50,17 @@ impl Model<'_> {
         } else if directory.has_standby_signal {
             let text = "Its data directory has standby.signal, so it would start as a standby. Unless you are about to \
                         promote another server, remove that file.";
-            let fix = [REMOVE_SIGNAL, START_SERVER].map(|script| ShellLine::new(name, script));
+            let fix = [
+                Step::run(name, "it must not start as a standby", "rm $PGDATA/standby.signal"),
+                Step::server(name, ServerAction::Start),
+            ];
             // With other data, that would make it go back in time.
             let fix = if node.has_sampled_data() {
                 fix.into()
             } else {
                 Vec::new()
             };
-            return Some(Diagnosis { fix, ..described(text) });
+            return Some(Analysis { fix, ..described(text) });
         } else if node.new_data_copy().is_some() && has_standby {
             format!(
                 "Its data has been replaced by a copy, so starting it would take it back in time, and its standbys may \
@@ -68,11 +73,11 @@ impl Model<'_> {
     }
 
     /// Explains a standby or a former primary. None if it can simply be started.
-    fn explain_stopped_member(self, finding: &Finding, primary: &NodeName) -> Option<Diagnosis> {
+    fn explain_stopped_member(self, finding: &Finding, primary: &NodeName) -> Option<Analysis> {
         let node = finding.node;
         let has_signal = node.data_directory().map(|directory| directory.has_standby_signal);
-        let with_fix = |text: String, commands: &[(Shell, &'static str)]| Diagnosis {
-            fix: self.fill_commands(finding, commands, &self.values_of(finding)),
+        let with_fix = |text: String, commands: &[Line]| Analysis {
+            fix: self.fill_steps(finding, commands, &self.values_of(finding)),
             ..described(text).in_the_lab(Some(rejoin(&node.name)))
         };
 
@@ -116,10 +121,16 @@ impl Model<'_> {
             commands = REWIND.to_vec();
             // pg_rewind runs crash recovery in single-user mode, which a standby refuses.
             if has_signal == Some(true) {
-                commands.insert(0, (Shell::Own, REMOVE_SIGNAL));
+                commands.insert(0, REMOVE_SIGNAL);
+            }
+            if self
+                .discard_of_rejoin(&node.name)
+                .is_none_or(|discard| discard == Discard::Uncounted)
+            {
+                commands.push(DROP_UNUSED_SLOTS);
             }
         }
-        Some(Diagnosis {
+        Some(Analysis {
             remedy: Remedy::Rebuild,
             ..with_fix(text, &commands)
         })
@@ -137,17 +148,15 @@ impl Model<'_> {
     }
 }
 
-fn explain_missing_signal(node: &Node) -> Diagnosis {
+fn explain_missing_signal(node: &Node) -> Analysis {
     let text = "Its standby.signal is gone, so simply starting it would give you two primaries.";
-    Diagnosis {
-        fix: [CREATE_SIGNAL, START_SERVER]
-            .map(|script| ShellLine::new(&node.name, script))
-            .into(),
+    Analysis {
+        fix: vec![Step::server(&node.name, ServerAction::StartAsStandby)],
         ..described(text).in_the_lab(Some(rejoin(&node.name)))
     }
 }
 
 /// The cause is added later.
-fn described(text: impl Into<String>) -> Diagnosis {
+fn described(text: impl Into<String>) -> Analysis {
     explained(CauseName::Unknown, text)
 }

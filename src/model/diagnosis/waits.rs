@@ -4,10 +4,11 @@ use crate::NodeName;
 use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::ShellLine;
 use crate::cluster::nodes::inspection::{Session, Wait, WaitKind};
-use crate::diagnosis::explanation::{Diagnosis, explained};
+use crate::diagnosis::analysis::{Analysis, explained};
+use crate::diagnosis::plan::Step;
 
 /// Explains the wait of a process on this node.
-pub(super) fn explain_wait(node: &NodeName, wait: &Wait) -> Diagnosis {
+pub(super) fn explain_wait(node: &NodeName, wait: &Wait) -> Analysis {
     let (cause, text) = match wait.kind {
         _ if wait.is_recovery_conflict() => (CauseName::RecoveryConflict, describe_conflict(wait)),
         WaitKind::Lock | WaitKind::SnapshotConflict | WaitKind::BufferPin => (CauseName::Lock, describe_lock(node, wait)),
@@ -78,9 +79,11 @@ pub(super) fn explain_wait(node: &NodeName, wait: &Wait) -> Diagnosis {
         None
     };
     let terminate = |session: &Session| format!("psql -c \"SELECT pg_terminate_backend({})\"", session.pid);
-    Diagnosis {
+    Analysis {
         evidence,
-        fix: Vec::from_iter(reader.map(|session| ShellLine::new(node, terminate(session)))),
+        fix: Vec::from_iter(
+            reader.map(|session| Step::run(node, "end the session that blocks replay", terminate(session))),
+        ),
         inspect: vec![ShellLine::new(node, inspect_command(wait.kind))],
         ..explained(cause, text)
     }

@@ -49,6 +49,7 @@ fn follow_event(model: &mut ModelMut, name: &NodeName, event: LogEvent, line: &L
             }
         }
         LogEvent::ProcessKilled => report_crash(model, name),
+        LogEvent::CrashRecovery => model.record_crash(name),
         LogEvent::PastFork => report_standby_past_fork(model, name),
         // A client's error may have any DETAIL.
         LogEvent::SettingTooLow(_) if previous.and_then(LogLine::process) == Some(ServerProcess::Other) => {}

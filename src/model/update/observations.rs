@@ -111,6 +111,7 @@ pub(super) fn on_observation(model: &mut ModelMut, observation: Observation) -> 
         Observation::Node(name, NodeObservation::Wal(reading)) => {
             wal_counts::readings::on_reading(model, &name, *reading);
         }
+        Observation::Node(name, NodeObservation::EmptiedTables(tables)) => model.record_emptied_tables(&name, tables),
         Observation::Node(name, NodeObservation::Log(lines)) => log_lines::on_log_lines(model, &name, lines),
     }
     Vec::new()

@@ -36,6 +36,7 @@ pub(super) fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
         | Msg::ShellOpened
         | Msg::ShellActivity(_)
         | Msg::ShellTyping
+        | Msg::RowsChecked(..)
         | Msg::Tested(..)
         | Msg::Graded(..)
         | Msg::Shop(_)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use replab_model::cluster::command::Command;
 use replab_model::cluster::failover::primary_change::ChangeKind;
-use replab_model::cluster::work::loss_estimate::LossEstimate;
+use replab_model::cluster::work::loss_status::{ChangeLoss, Loss};
 use replab_model::cluster::work::verdict::Verdict;
 use replab_model::lessons::condition::{Metric, QuantityValue};
 use replab_model::vocabulary::text::count_with_noun;
@@ -174,12 +174,15 @@ impl History {
         let mut checks = Vec::new();
         for model in lab.iter() {
             let is_readable = model.primary_node().is_some_and(Node::is_responding);
-            let has_lost = model.primary_changes.iter().any(|change| model.has_lost_writes(change));
-            let mut estimates = model
+            let losses: Vec<ChangeLoss> = model
                 .primary_changes
                 .iter()
-                .map(|change| model.estimate_loss_by(change));
-            let is_known = has_lost || estimates.all(|estimate| estimate == LossEstimate::Nothing);
+                .map(|change| model.loss_of(change))
+                .collect();
+            let has_lost = losses
+                .iter()
+                .any(|loss| matches!(loss, Loss::Lost(work) if work.writes.is_loss()));
+            let is_known = has_lost || losses.iter().all(Loss::is_nothing);
             if is_readable && is_known {
                 checks.extend(self.check_of_loss(model, has_lost));
             }
@@ -223,7 +226,7 @@ pub(super) fn describe_verification(lab: &Lab) -> Option<String> {
     } else if lab.iter().any(|model| check_of_lost_transactions(model).is_some()) {
         Some("Committed transactions are lost".to_owned())
     } else {
-        let is_known = all.iter().all(|found| found.evaluated);
+        let is_known = all.iter().all(|found| found.evaluated && found.are_changes_lossless);
         is_known.then(|| "No acknowledged write is lost".to_owned())
     }
 }

@@ -313,6 +313,7 @@ impl DryRun {
                     followed,
                 });
             }
+            Action::AfterDump(_, action) => return self.simulate_action_output(id, *action),
             Action::Rejoin { node, source, .. } => {
                 self.assume_replay_paused(&node, false);
                 return OpOutput::Rejoined(Rejoined {

@@ -24,6 +24,8 @@ const MIN_SERVER_WIDTH: u16 = 10;
 const PREFERRED_SERVER_WIDTH: u16 = 20;
 /// Lines inside the panel on a screen of 80x24.
 const SMALL_HEIGHT: u16 = 8;
+/// The lines above the rows: the servers' names, and their ages or columns.
+const HEADING_LINES: usize = 2;
 /// How many earlier values of a row are shown at most.
 const MAX_EARLIER_VALUES: usize = 2;
 /// These two matter less than the rows' earlier values.
@@ -40,7 +42,10 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) -> Sh
         return 0;
     };
 
-    let comparison = Comparison::of(lab, watch);
+    let mut comparison = Comparison::of(lab, watch);
+    if comparison.rows.len() + HEADING_LINES > widgets::inside_border(area).height.into() {
+        comparison.rows.sort_by_key(|row| !is_notable(row));
+    }
     let table = Table::fitting(&comparison, widgets::inside_border(area).width);
     let mut title = line!["Rows · ", summary(&comparison, theme)];
     let hidden = comparison.servers.len() - table.shown.len();
@@ -66,7 +71,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) -> Sh
     let has_ages = table.servers().any(|server| !server.is_live());
     lines.push((Importance::Heading, TableLine::Names));
     lines.push((heading_if(has_ages || keeps_labels, COLUMN_NAMES), TableLine::Notes));
-    let are_identical = !comparison.rows.iter().any(ComparedRow::differs);
+    let are_identical = !comparison.rows.iter().any(is_notable);
     let max_earlier = if view.medium == Medium::Slide {
         1
     } else {
@@ -113,6 +118,10 @@ enum TableLine<'a> {
     NoRows,
 }
 
+fn is_notable(row: &ComparedRow) -> bool {
+    row.differs() || row.has_died()
+}
+
 /// Whether the lesson's text makes a claim about the whole result.
 fn is_about_rows(lab: &Lab) -> bool {
     let step = lab.shared.script.as_ref().and_then(Script::displayed_text_step);
@@ -133,7 +142,12 @@ fn summary(comparison: &Comparison, theme: &Theme) -> Span<'static> {
         ""
     };
 
-    if differing > 0 {
+    let dead = comparison.rows.iter().filter(|row| row.has_died()).count();
+    let has_dead_rows = |at: &usize| comparison.rows.iter().any(|row| row.cells[*at].has_died);
+    if let Some(at) = (0..comparison.servers.len()).find(has_dead_rows) {
+        let name = &comparison.servers[at].node.name;
+        span!(theme.bad; "✖ {} died with {name}{limit}", metrics::plural(dead, "row"))
+    } else if differing > 0 {
         let verb = singular_or_plural(differing as u64, "differs", "differ");
         span!(theme.warn; "≠ {} {verb}{limit}", metrics::plural(differing, "row"))
     } else if live < comparison.servers.len() {
@@ -229,7 +243,7 @@ impl<'a> Table<'a> {
         for row in &self.comparison.rows {
             let importance = match row {
                 _ if row.is_gone() => Importance::Detail(0),
-                _ if row.differs() => Importance::Essential(0),
+                _ if is_notable(row) => Importance::Essential(0),
                 _ if are_all_essential => Importance::Essential(1),
                 _ => Importance::Ordinary(0),
             };
@@ -322,7 +336,11 @@ impl<'a> Table<'a> {
     }
 
     fn draw_row(&self, buf: &mut Buffer, area: Rect, row: &ComparedRow<'a>, theme: &Theme) {
-        let key_style = if row.differs() { theme.warn.bold() } else { Style::new() };
+        let key_style = if is_notable(row) {
+            theme.warn.bold()
+        } else {
+            Style::new()
+        };
         let key = Span::styled(row_text(row.key), key_style);
         let texts = self
             .cells(row)
@@ -359,6 +377,9 @@ fn cell_text(cell: &Cell, server: &Server, theme: &Theme) -> Span<'static> {
         Presence::Unknown => ("?".to_owned(), theme.dim),
     };
 
+    if cell.has_died {
+        return span!(theme.bad.bold(); "✖ {text}");
+    }
     let style = if server.is_live() { style } else { theme.dim };
     let mark = if cell.differs { '≠' } else { ' ' };
     span!(style; "{mark} {text}")

@@ -14,7 +14,6 @@ use crate::screen::layout::ScreenLayout;
 use crate::text::prose;
 use crate::view::{Panel, View};
 use crate::widgets::{self, badge};
-use crate::windows::shared_rows::SharedRowsWindow;
 
 mod answer;
 mod consequence;
@@ -133,7 +132,7 @@ impl<'a> Status<'a> {
         }
     }
 
-    /// Draws an answer that must be whole over the windows and, if it needs more rows, over the panels. It avoids what
+    /// Draws an answer that must be whole over the panels, and a key's answer also over the windows. It avoids what
     /// the lesson's text points at, and a sandbox's news avoids the servers.
     pub(crate) fn draw_whole_answer(
         &self,
@@ -146,9 +145,8 @@ impl<'a> Status<'a> {
             return;
         };
 
-        // A journal entry must not cover what is being typed, or the menu that resolves the conflict that it reports.
-        let is_in_use =
-            view.prompt().is_some() || view.has_open_console() || view.top_window::<SharedRowsWindow>().is_some();
+        // A journal entry must not cover what is being typed, or a window, which may be about the same event.
+        let is_in_use = view.has_open_console() || !view.windows.is_empty();
         if view.toast.is_none() && is_in_use {
             return;
         }

@@ -3,35 +3,63 @@
 
 use replab_model::cluster::command::{Command, WhyCommand};
 use replab_model::commands::routing::would_accept;
+use replab_model::diagnosis::situation::Situation;
+use replab_model::vocabulary::text::capitalize;
 use replab_model::{Lab, Model};
 
 use super::Suggestion;
 
-const REPAIRS: &str = "Repair the cluster. `Y` explains why.";
-const DISCARDS: &str = "This repair can discard rows. `Y` shows which.";
-const NEEDS_SHELL: &str = "Press `Y` for the shell commands of the next repair.";
+const NEEDS_SHELL: &str = "This has to be repaired by hand. Press `Y` to see how.";
+
+/// The commands that the lab advises, each with its group, the most urgent first. The lost writes are counted before a
+/// repair discards them, but after there is one primary again.
+pub(super) fn advice(lab: &Lab) -> Vec<(Model<'_>, Command)> {
+    let (worst, situation) = lab.situation(0);
+    let mut all = Vec::new();
+    if !is_emergency(&situation) {
+        all.extend(
+            lab.iter()
+                .find(|model| model.should_verify())
+                .map(|model| (model, Command::VERIFY)),
+        );
+    }
+
+    let others = lab.iter().filter(|model| model.number != worst.number);
+    for model in [worst].into_iter().chain(others) {
+        all.extend(model.advice().into_iter().map(|command| (model, command)));
+    }
+    if !worst.lab_faults().is_empty() && would_accept(lab, &Command::HEAL) {
+        all.push((worst, Command::HEAL));
+    }
+    all
+}
+
+/// Whether the cluster doesn't have exactly one primary.
+pub(super) fn is_emergency(situation: &Situation) -> bool {
+    matches!(situation, Situation::SplitBrain(_) | Situation::NoPrimary(_))
+}
 
 /// None if nothing needs repair.
 pub(super) fn next_repair(lab: &Lab) -> Option<Suggestion> {
-    let (worst, _) = lab.situation(0);
-    let mut advice = [worst].into_iter().chain(lab.iter()).flat_map(Model::advice);
-    let can_heal = || !worst.lab_faults().is_empty() && would_accept(lab, &Command::HEAL);
-    let (text, command) = match advice.next() {
-        Some(command) if command.split_group().1.shell_script().is_some() => (NEEDS_SHELL, WhyCommand::Cluster.into()),
-        Some(command) if may_discard_rows(command.split_group().1) => (DISCARDS, command),
-        Some(command) => (REPAIRS, command),
-        None if can_heal() => (REPAIRS, Command::HEAL),
-        None if worst.first_problem_badge().is_some() => (NEEDS_SHELL, WhyCommand::Cluster.into()),
+    let (text, command) = match advice(lab).into_iter().next() {
+        Some((model, command)) => {
+            let text = format!("{}.", capitalize(&command.describe_as_repair(model)));
+            // A line of `sh` is too long to type.
+            if command.split_group().1.shell_script().is_some() {
+                (format!("{text} Press `Y`."), WhyCommand::Cluster.into())
+            } else {
+                (text, command)
+            }
+        }
+        None if lab.iter().any(|model| model.first_problem_badge().is_some()) => {
+            (NEEDS_SHELL.to_owned(), WhyCommand::Cluster.into())
+        }
         None => return None,
     };
     Some(Suggestion {
-        text: text.to_owned(),
+        text,
         command,
         until: Vec::new(),
         needs: Vec::new(),
     })
-}
-
-fn may_discard_rows(command: &Command) -> bool {
-    command.is_failover() || command.facts().needs_confirmation || command.spec().properties.is_destructive
 }

@@ -34,7 +34,7 @@ pub(crate) fn render(label: Span<'static>, command: &ShellLine, width: usize, th
 }
 
 /// The lines of a script, of which the first follows `used` columns.
-fn wrap(script: &str, mut used: usize, width: usize) -> Vec<String> {
+pub(crate) fn wrap(script: &str, mut used: usize, width: usize) -> Vec<String> {
     let breaks = possible_breaks(script);
     let mut lines = Vec::new();
     let mut start = 0;

@@ -104,15 +104,7 @@ fn lesson_sentence(model: Model, step: &Step, view: &View) -> (String, Style) {
         && let Some(verification) = &model.verification
         && verification.lost > 0
     {
-        let text = match verification.count_writes_on_no_node() {
-            Some(on_no_node @ 1..) => describe_lost_writes(on_no_node),
-            // A node that was not read may still have them.
-            _ => {
-                count_with_noun(verification.lost, "acknowledged write")
-                    + singular_or_plural(verification.lost, " is missing", " are missing")
-            }
-        };
-        return (text, theme.bad);
+        return (describe_lost_writes(verification.lost), theme.bad);
     }
 
     if let Some(metric) = loss {

@@ -1,34 +1,47 @@
-//! Why nodes are broken: for each problem and warning its symptom, the evidence, the explanation and the next step.
+//! Why nodes are broken, one finding at a time: first as a card, and after one more key with all its details.
 
 use ratatui::buffer::Buffer;
-use ratatui::style::Style;
-use ratatui::text::{Line, Span};
+use ratatui::text::Line;
 use replab_model::cluster::command::WhyCommand;
+use replab_model::cluster::symptom::Level;
 use replab_model::commands::admit::check_admission;
 use replab_model::commands::routing::group_named_by;
 use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::diagnosis::status::NodeStatus;
 use replab_model::{Lab, Model};
 
 use crate::input::keys::{Intent, Key};
-use crate::text::{command_lines, prose};
+use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::{KeyResult, View, Window, WindowOutcome};
-use crate::widgets::draw_text_window;
+use crate::widgets::{draw_text_window, draw_text_window_within};
 use crate::windows::cursor::scroll_from_top;
 
-const MAX_WIDTH: u16 = 110;
+mod card;
+mod details;
+
+const CARD_WIDTH: u16 = 76;
+const DETAILS_WIDTH: u16 = 110;
+/// More healthy nodes than this get one line together.
+const MAX_LISTED: usize = 4;
 
 #[derive(Debug)]
 pub struct WhyWindow {
     asked: WhyCommand,
+    /// The index of the finding that is shown.
+    at: usize,
+    has_details: bool,
     /// First line shown.
     scroll: usize,
 }
 
 impl WhyWindow {
     pub fn new(asked: WhyCommand) -> Self {
-        Self { asked, scroll: 0 }
+        Self {
+            asked,
+            at: 0,
+            has_details: false,
+            scroll: 0,
+        }
     }
 
     /// Opens the window for all nodes. In a running lab it also returns the command, so that a task counts the hint.
@@ -36,74 +49,55 @@ impl WhyWindow {
         let command = WhyCommand::Cluster.into();
         check_admission(model, &command)?;
 
+        // The header also shows the findings of other groups.
+        if model.findings().is_empty()
+            && let Some(badge) = model.shared.badges.first()
+        {
+            view.group = badge.group;
+        }
         view.windows.push(Box::new(Self::new(WhyCommand::Cluster)));
         Ok(view.past.is_none().then_some(Intent::Command(command)))
     }
 
-    /// The nodes with problems first, then those with warnings, and of each the selected one.
-    fn statuses(&self, model: Model, view: &View) -> Vec<NodeStatus> {
-        let selected = view.selected_node(model).map(|node| &node.name);
-        let mut statuses = self.asked.statuses(model);
-        statuses.sort_by_key(|status| {
-            (
-                status.healthy,
-                status.warnings.is_empty(),
-                Some(&status.name) != selected,
-            )
-        });
-        statuses
+    fn findings(&self, model: Model) -> Vec<(Level, Diagnosis)> {
+        if model.shared.disclosure().hides_causes {
+            Vec::new()
+        } else {
+            self.asked.diagnoses(model)
+        }
     }
 
-    fn lines(&self, model: Model, view: &View, width: usize) -> Vec<Line<'static>> {
+    /// What the window says without a finding.
+    fn health_lines(&self, model: Model, view: &View, width: usize) -> Vec<Line<'static>> {
         let theme = &view.theme;
         if model.shared.disclosure().hides_causes {
             let text = "During a task the causes are hidden. Asking for them with Y counts as a hint.";
             return prose::wrap(text, theme.dim, width);
         }
 
-        let mut lines = Vec::new();
-        for status in self.statuses(model, view) {
-            if status.healthy && status.has_stale_reads {
-                lines.extend(prose::wrap(
-                    &format!("▲ {}", status.describe_health()),
-                    theme.warn,
-                    width,
-                ));
-            } else if status.findings().next().is_none() {
-                lines.extend(prose::wrap(
-                    &format!("✔ {}", status.describe_health()),
-                    theme.good,
-                    width,
-                ));
-            }
-            for problem in &status.problems {
-                lines.extend(finding_lines(problem, ("▲", theme.bad), width, theme));
-            }
-            for warning in &status.warnings {
-                lines.extend(finding_lines(warning, ("▲ warning:", theme.warn), width, theme));
-            }
+        let statuses = self.asked.statuses(model);
+        let mut texts = Vec::new();
+        if let Some(stale) = statuses.iter().find(|status| status.has_stale_reads) {
+            texts.push((format!("▲ {}", stale.describe_health()), theme.warn));
+        } else if statuses.len() > MAX_LISTED {
+            texts.push((format!("✔ All {} nodes are healthy", statuses.len()), theme.good));
+        } else {
+            texts.extend(
+                statuses
+                    .iter()
+                    .map(|status| (format!("✔ {}", status.describe_health()), theme.good)),
+            );
         }
 
         // With several groups, the header also shows the findings of the others.
-        for badge in model.shared.badges.iter().filter(|badge| badge.group != model.number) {
-            let text = format!("▲ {}: g shows the next group", badge.summary);
-            lines.extend(prose::wrap(&text, theme.warn, width));
+        let mut badges = model.shared.badges.iter();
+        if let Some(badge) = badges.find(|badge| badge.group != model.number) {
+            texts.push((format!("▲ {}: g shows the next group", badge.summary), theme.warn));
         }
-        lines
-    }
-
-    /// The first fix, or else the commands that inspect the first finding.
-    fn first_commands(&self, model: Model, view: &View) -> Option<String> {
-        if model.shared.disclosure().hides_causes {
-            return None;
-        }
-
-        let statuses = self.statuses(model, view);
-        let findings = || statuses.iter().flat_map(NodeStatus::findings);
-        let fixes = findings().map(|finding| &finding.fix);
-        let mut commands = fixes.chain(findings().map(|finding| &finding.inspect));
-        let lines = commands.find(|lines| !lines.is_empty())?;
-        Some(lines.iter().map(|line| format!("{}\n", line.script)).collect())
+        texts
+            .iter()
+            .flat_map(|(text, style)| prose::wrap(text, *style, width))
+            .collect()
     }
 }
 
@@ -117,72 +111,67 @@ impl Window for WhyWindow {
     }
 
     fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
-        let foot = "↑↓ scroll   y copies the commands   Esc closes";
-        let lines = |width| {
-            let mut lines = self.lines(model, view, width);
-            lines.pop_if(|last| last.spans.is_empty());
-            lines
+        let theme = &view.theme;
+        let findings = self.findings(model);
+        let at = self.at.min(findings.len().saturating_sub(1));
+        let Some((level, finding)) = findings.get(at) else {
+            let lines = |width| self.health_lines(model, view, width);
+            return draw_text_window(buf, (CARD_WIDTH, "Why", "Esc closes"), 0, theme, lines);
         };
-        draw_text_window(buf, (MAX_WIDTH, "Why", foot), self.scroll, &view.theme, lines);
+
+        let (title, next) = match findings.len() {
+            1 => ("Why".to_owned(), ""),
+            count => (format!("Why {}/{count}", at + 1), "→ next   "),
+        };
+        if self.has_details {
+            let foot = format!("↑↓ scroll   y copies the commands   {next}M back   Esc closes");
+            let lines = |width| details::lines(finding, *level, width, theme);
+            let max_size = (DETAILS_WIDTH, buf.area.height);
+            draw_text_window_within(buf, (max_size, &title, &foot), self.scroll, theme, lines);
+        } else {
+            let foot = format!("{next}Esc closes");
+            let lines = |width| card::lines(finding, *level, model, width, theme);
+            draw_text_window(buf, (CARD_WIDTH, &title, &foot), self.scroll, theme, lines);
+        }
     }
 
     fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
-        let intent = match key {
+        let findings = self.findings(model);
+        let count = findings.len().max(1);
+        self.at = self.at.min(count - 1);
+        let finding = findings.get(self.at).map(|(_, finding)| finding);
+
+        if !self.has_details
+            && let Some(command) = finding.and_then(|finding| card::command_for(key, finding))
+        {
+            return WindowOutcome::Close(view.run(model, command.clone()));
+        }
+
+        let mut intent = None;
+        match key {
             Key::Char('Y') if model.shared.disclosure().hides_causes => {
-                view.past.is_none().then(|| Intent::Command(self.asked.clone().into()))
+                intent = view.past.is_none().then(|| Intent::Command(self.asked.clone().into()));
             }
             Key::Enter | Key::Char('q' | 'Y') => return WindowOutcome::Close(None),
-            Key::Char('y') => {
-                let commands = self.first_commands(model, view);
-                commands.map(|commands| view.copy_to_clipboard(commands, ""))
+            Key::Char('y') => intent = finding.map(|finding| view.copy_to_clipboard(details::script(finding), "")),
+            Key::Char('M') => {
+                self.has_details = !self.has_details;
+                self.scroll = 0;
             }
-            _ => {
-                scroll_from_top(&mut self.scroll, key);
-                None
+            Key::Left | Key::Right => {
+                let step = if key == Key::Right { 1 } else { count - 1 };
+                self.at = (self.at + step) % count;
+                self.scroll = 0;
             }
-        };
+            _ => scroll_from_top(&mut self.scroll, key),
+        }
         WindowOutcome::Stay(intent)
     }
 }
 
-fn finding_lines(finding: &Diagnosis, (mark, style): (&str, Style), width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let mut lines = prose::wrap(&format!("{mark} {}", finding.summary), style, width);
-    for text in &finding.evidence {
-        let spans = [Span::raw("  "), Span::styled(text.clone(), theme.dim)];
-        lines.extend(prose::wrap_spans(&spans, width, 4));
+fn summary_lines(finding: &Diagnosis, level: Level, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+    match level {
+        Level::Problem => prose::wrap(&format!("▲ {}", finding.summary), theme.bad.bold(), width),
+        Level::Warning => prose::wrap(&format!("▲ warning: {}", finding.summary), theme.warn.bold(), width),
     }
-    lines.extend(prose::wrap_spans(&[Span::raw(finding.explanation.clone())], width, 0));
-
-    for (label, commands) in [("Fix:", &finding.fix), ("Inspect:", &finding.inspect)] {
-        if !commands.is_empty() {
-            lines.push(Line::styled(label, theme.strong));
-        }
-        for command in commands {
-            lines.extend(command_lines::render(Span::raw(""), command, width, theme));
-        }
-    }
-
-    for (label, command) in ["In the lab: ", "Or: "].into_iter().zip(finding.lab_commands()) {
-        let spans = [
-            Span::styled(label, theme.strong),
-            Span::styled(format!(":{command}"), theme.key),
-        ];
-        lines.extend(prose::wrap_spans(&spans, width, 2));
-    }
-
-    if let Some(other) = &finding.other_repair {
-        let mut spans = vec![Span::styled(format!("To keep {} instead: ", other.keeps), theme.strong)];
-        spans.extend(
-            other
-                .lab_command
-                .iter()
-                .map(|command| Span::styled(format!(":{command}"), theme.key)),
-        );
-        lines.extend(prose::wrap_spans(&spans, width, 2));
-        for command in &other.fix {
-            lines.extend(command_lines::render(Span::raw(""), command, width, theme));
-        }
-    }
-    lines.push(Line::default());
-    lines
 }

@@ -281,12 +281,12 @@ fn writes_discarded_by_rejoin_are_no_longer_stranded() {
     let mut lab = evaluated(&[s1.clone(), ("s2", present(&[(1, 8)])), ("p", present(&[(1, 10)]))]);
     assert_eq!(
         words(&lab),
-        "3 acknowledged writes are stranded: on p and s2, not on s1"
+        "3 acknowledged writes are lost; 3 of them are stranded: on p and s2, not on s1"
     );
     rewound(&mut lab, "p");
     assert_eq!(
         words(&lab),
-        "2 acknowledged writes are lost; 1 is stranded: on s2, not on s1"
+        "3 acknowledged writes are lost; 1 of them is stranded: on s2, not on s1"
     );
     let report = replab_report::Report::from_group(lab.model.first_group());
     assert_eq!((report.writes.lost, report.writes.stranded), (3, 1));

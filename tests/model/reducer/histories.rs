@@ -70,8 +70,8 @@ fn two_promoted() -> Lab {
 }
 
 fn histories(effects: &[Effect]) -> HistoryPair {
-    match actions(effects)[..] {
-        [Action::Rejoin { histories, .. }] => histories.clone(),
+    match actions(effects)[0].without_dump() {
+        Action::Rejoin { histories, .. } => histories.clone(),
         _ => panic!("{effects:?}"),
     }
 }

@@ -94,12 +94,7 @@ fn key_line_ends_with_the_next_step_and_its_key_does_it() {
         ),
         (models::killed(), ["O failover"; 2], "O", "failover"),
         (orphaned(), ["F repoint s2"; 2], "F\n", "follow s2 s1"),
-        (
-            models::promoted(),
-            ["Y rows at risk", "j rejoin p, losing writes"],
-            "jy",
-            "rejoin p",
-        ),
+        (models::promoted(), ["j rejoin p"; 2], "jy", "rejoin p"),
     ];
 
     for (lab, starts, keys, expected) in cases {
@@ -170,9 +165,8 @@ fn a_standby_past_the_fork_is_rejoined_not_repointed() {
     lab.groups[0].nodes[0].state = NodeState::Frozen;
     let s2 = sample_of(&mut lab, 2);
     s2.replayed = Some(Lsn(s2.wal.0 + 100));
-    // Its WAL hasn't been counted, so the rejoin begins with a dump.
     let line = suggestions(&lab, &view(), (160, 45));
-    assert!(line.contains("Y how to save the rows on s2"), "{line}");
+    assert!(line.contains("j rejoin s2"), "{line}");
     assert_eq!(lab.first_group().lags()[0].behind, None);
 }
 

@@ -7,11 +7,13 @@ use replab_ui::suggestions::{Suggestion, Suggestions};
 use replab_ui::{Panel, View};
 
 use super::{both, picture, press, view};
-use crate::support::simulated::Lab;
+use crate::support::lesson_lab::name;
+use crate::support::simulated::{Lab, primary_with_rule, sender, standby};
 
 fn sandbox() -> (Lab, View) {
     let mut lab = Lab::opened(2, None, 0);
     lab.finish_startup();
+    sample_running_nodes(&mut lab);
     let suggestion = |command: &str, until: &[&str]| Suggestion {
         text: "See what happens.".to_owned(),
         command: command.parse().unwrap(),
@@ -30,20 +32,32 @@ fn sandbox() -> (Lab, View) {
 fn position(lab: &mut Lab, view: &mut View) -> usize {
     view.sync_with_sandbox(&lab.model);
     lab.wait_ms(3_000);
+    sample_running_nodes(lab);
     view.sync_with_sandbox(&lab.model);
     view.suggestions.as_ref().unwrap().at
+}
+
+fn sample_running_nodes(lab: &mut Lab) {
+    let mut primary = primary_with_rule("");
+    for node in ["s1", "s2"] {
+        if lab.model.first_group().node(&name(node)).unwrap().state == NodeState::Running {
+            lab.observe(node, standby(100));
+            primary.senders.push(sender(node, "async", 100, 1));
+        }
+    }
+    lab.observe("p", primary);
 }
 
 #[test]
 fn suggestion_advances_only_when_its_effect_is_seen() {
     let (mut lab, mut view) = sandbox();
     both("suggestion", &lab.model, &view);
-    lab.command_ok("cut p s1");
+    lab.command("rate 10");
     assert_eq!(position(&mut lab, &mut view), 0);
 
     lab.state("s1", NodeState::Exited(None));
     assert_eq!(position(&mut lab, &mut view), 1);
-    lab.command_ok("cut p s2");
+    lab.command("rate 20");
     assert_eq!(position(&mut lab, &mut view), 1);
     lab.command_ok("freeze s2");
     assert_eq!(position(&mut lab, &mut view), 2);
@@ -95,17 +109,25 @@ fn newest_result_comes_to_the_front() {
 fn suggestion_is_skipped_while_it_makes_no_sense() {
     let (mut lab, mut view) = sandbox();
     let suggestions = view.suggestions.as_mut().unwrap();
-    suggestions.list[0].needs = vec!["state(p) = running".parse().unwrap()];
-    suggestions.closing_needs = vec!["state(s1) = down".parse().unwrap()];
+    suggestions.list[0].needs = vec!["level != local".parse().unwrap()];
 
-    lab.state("p", NodeState::Exited(None));
+    lab.command("commit local");
     assert_eq!(position(&mut lab, &mut view), 1);
-    // The lab would refuse to freeze it.
-    lab.state("s2", NodeState::Exited(None));
-    assert_eq!(position(&mut lab, &mut view), 2);
-    assert!(!picture(&lab.model, &view, (80, 24)).contains("That is all."));
+    lab.command("commit on");
+    assert_eq!(position(&mut lab, &mut view), 0);
+}
 
-    lab.state("p", NodeState::Running);
+#[test]
+fn a_fault_outranks_the_suggestions_until_it_is_repaired() {
+    let (mut lab, mut view) = sandbox();
+    lab.command_ok("cut p s2");
+    position(&mut lab, &mut view);
+    assert_eq!(
+        view.suggestions.as_ref().unwrap().shown().unwrap().command.to_string(),
+        "heal"
+    );
+
+    lab.command_ok("heal p s2");
     assert_eq!(position(&mut lab, &mut view), 0);
 }
 

@@ -697,6 +697,6 @@ async fn fix_for_a_former_primary_saves_its_data(mut harness: Harness) {
     harness
         .until_psql("p", "SELECT to_regclass('public.stranded') IS NULL", "t")
         .await;
-    harness.command("shell p grep -rq 'only on p' ~/old.*/*/base").await;
+    harness.command("shell p grep -rq 'only on p' ~/old-*/base").await;
     harness.close().await;
 }

@@ -65,7 +65,7 @@ cases! {
 
 everywhere! { WriterPlan::default();
     stopped_primary_is_not_started_beside_another;
-    former_primary_stays_down_if_its_rewind_fails;
+    former_primary_is_no_primary_if_its_rewind_fails;
     running_server_keeps_its_files_if_its_stop_fails;
     misspelt_rule_is_not_commented_out;
     former_primary_with_a_typo_gets_a_warning;
@@ -102,26 +102,33 @@ async fn stopped_primary_is_not_started_beside_another(mut harness: Harness) {
     harness.close().await;
 }
 
-async fn former_primary_stays_down_if_its_rewind_fails(mut harness: Harness) {
+async fn former_primary_is_no_primary_if_its_rewind_fails(mut harness: Harness) {
     play(&mut harness, run(&["kill p", "failover"])).await;
     for line in until_fix(&mut harness, "p", "killed").await.fix {
         let script = line.script.replace("pg_rewind", "false");
         harness.try_command(&format!("shell {} {script}", line.node)).await.ok();
     }
-    harness.command("shell p ! pg_isready").await;
+    assert_ne!(
+        harness.try_psql("p", "SELECT pg_is_in_recovery()").await.as_deref(),
+        Ok("f")
+    );
+    harness.command("shell p test -e $PGDATA/standby.signal").await;
     harness.command("rejoin p rebuild").await;
     harness.close().await;
 }
 
 async fn running_server_keeps_its_files_if_its_stop_fails(mut harness: Harness) {
-    play(&mut harness, run(&["stop p", "failover", "shell p pg_ctl start"])).await;
+    let write = "sql p CREATE TABLE public.mine AS SELECT 'only on p' AS note";
+    play(
+        &mut harness,
+        run(&["stop p", "failover", "shell p pg_ctl start", write, "sql p CHECKPOINT"]),
+    )
+    .await;
     for line in until_fix(&mut harness, "p", "own-history").await.fix {
         let script = line.script.replace("pg_ctl stop", "false");
         harness.try_command(&format!("shell {} {script}", line.node)).await.ok();
     }
-    harness
-        .command("shell p pg_ctl status && test ! -e $PGDATA/standby.signal")
-        .await;
+    harness.command("shell p grep -rq 'only on p' ~/old-*/base").await;
     harness.close().await;
 }
 

@@ -33,7 +33,7 @@ enum Means {
 }
 
 /// Declares two tests for each mistake, one for each means. `write N` writes rows that must survive on every node.
-/// `lose N on NODE` inserts rows that the repair discards, so they must end up in a dump on that node. `advises TEXT`
+/// `lose N on NODE` inserts rows that the repair discards, so they must end up in a dump. `advises TEXT`
 /// waits until the lab has read a stopped server's directory, and so advises a command with that text.
 macro_rules! cases {
     ($($in_lab:ident, $in_shell:ident $([$($tiers:tt)*])?: $steps:expr;)*) => {
@@ -96,9 +96,7 @@ async fn check(mut harness: Harness, mistake: &[&str], means: Means) {
             harness.psql("p", &create).await;
             let has_table = "SELECT to_regclass('public.mine') IS NOT NULL";
             harness.until_psql(node, has_table, "t").await;
-            dump = Some(format!(
-                "shell {node} test $(cat ~/dump.* | grep -c '^only here') -ge {count}"
-            ));
+            dump = Some((node.to_owned(), count.to_owned()));
             continue;
         }
         if let Some(text) = step.strip_prefix("advises ") {
@@ -114,8 +112,16 @@ async fn check(mut harness: Harness, mistake: &[&str], means: Means) {
     }
 
     follow_advice(&mut harness, means).await;
-    if let Some(check) = dump {
-        harness.command(&check).await;
+    match (dump, means) {
+        (None, _) => assert_eq!(harness.named_dumps(), ""),
+        (Some((_, count)), Means::Lab) => {
+            let dumps = harness.named_dumps();
+            assert!(dumps.lines().filter(|line| *line == "only here").count() >= count.parse().unwrap());
+        }
+        (Some((node, count)), Means::Shell) => {
+            let check = format!("shell {node} test $(cat ~/dump-* | grep -c '^only here') -ge {count}");
+            harness.command(&check).await;
+        }
     }
     for node in NODES {
         harness.until_psql(node, COUNT, &written.to_string()).await;
@@ -253,12 +259,13 @@ async fn overwritten_standby_is_dumped_and_not_promoted(mut harness: Harness) {
     assert_eq!(diagnosis.state, Symptom::WentBack.word());
     // A fix of s1's own would save a copy of its files, which doesn't start.
     let of_standby = problems(&harness.session.lab, "s1");
-    let saves_rows = |found: &Diagnosis| found.fix.first().is_none_or(|line| line.script.contains("pg_dumpall"));
+    let saves_rows =
+        |found: &Diagnosis| found.fix.is_empty() || found.fix.iter().any(|line| line.script.contains("pg_dumpall"));
     assert!(of_standby.iter().all(saves_rows), "{of_standby:?}");
 
     follow_advice(&mut harness, Means::Shell).await;
     assert_eq!(harness.model().primary, Some(name("p")));
-    harness.command("shell s1 grep -q 'TABLE public.mine' ~/dump.*").await;
+    harness.command("shell s1 grep -q 'TABLE public.mine' ~/dump-*").await;
     harness.close().await;
 }
 

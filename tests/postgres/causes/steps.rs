@@ -136,8 +136,8 @@ pub(super) async fn check(harness: &mut Harness, cause: &str, node: &str, steps:
     diagnosis
 }
 
-pub(super) async fn type_in(harness: &mut Harness, lines: &[ShellLine]) {
-    for line in lines {
+pub(super) async fn type_in(harness: &mut Harness, lines: &[impl Clone + Into<ShellLine>]) {
+    for line in lines.iter().cloned().map(Into::<ShellLine>::into) {
         harness.command(&format!("shell {} {}", line.node, line.script)).await;
     }
 }

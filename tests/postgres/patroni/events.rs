@@ -208,16 +208,18 @@ async fn watchdog_kills_the_node_before_its_lease_ends(lab: &mut Harness) {
 
 async fn asynchronous_failover_loses_writes(lab: &mut Harness) {
     lab.command("cut p | s1 s2").await;
+    lab.psql("p", "CREATE TABLE public.mine AS SELECT 'only on p' AS note")
+        .await;
     until_writes(lab, 100).await;
     run_all(lab, &["kill p", "lease skip"]).await;
     until_failed_over(lab).await;
     assert!(count_lost_soundly(lab).await >= 90);
 
-    // Starting p lets Patroni discard the only copy of those writes, so the advice begins with a way to save them.
+    // Starting p lets Patroni discard the only copy of that row, so the command saves it first.
     let diagnosis = until_cause(lab, "p", "killed").await;
     assert_eq!(diagnosis.lab_command, Some("start p".parse().unwrap()));
-    let save = diagnosis.explanation.split('`').nth(1).unwrap();
-    shell(lab, "p", &format!("{save} && ls ~/old.*/*/PG_VERSION")).await;
+    lab.command("start p").await;
+    assert!(lab.named_dumps().contains("only on p"));
 }
 
 async fn standbys_that_lag_too_much_are_not_promoted(lab: &mut Harness) {
@@ -359,6 +361,6 @@ async fn loss_after_patroni_has_changed_the_rule_is_put_down_to_that(lab: &mut H
     // Both have the lost writes, and both would be rewound.
     for node in ["p", "s2"] {
         let explanation = until_cause(lab, node, "killed").await.explanation;
-        assert!(explanation.contains("old.XXXXXX"), "{explanation}");
+        assert!(explanation.contains(&format!("`start {node}`")), "{explanation}");
     }
 }

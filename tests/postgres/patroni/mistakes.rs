@@ -325,7 +325,7 @@ async fn fix_for_a_diverged_leader_saves_its_stranded_writes(lab: &mut Harness) 
 
     type_fix(lab, "p", &diagnosis).await;
     until(lab, "streaming = 2").await;
-    shell(lab, "p", "grep -r 'only on p' ~/old.*").await;
+    shell(lab, "p", "grep -r 'only on p' ~/dump-*").await;
 }
 
 /// Leaves s2 as the only running node. It lacks writes that p and s1 have.

@@ -103,6 +103,7 @@ const EXCLUDED: &[(&str, &str)] = &[
         "they run arbitrary text, which no lab command can undo",
     ),
     ("raise", "only a setting that was changed by hand makes it necessary"),
+    ("discard", "it gives up the rows that the walks look for in the dumps"),
     ("files watch count", "they only read"),
     ("reset", "it discards everything that the after-check compares"),
     ("join leave", "they change which servers are meant to get a row"),

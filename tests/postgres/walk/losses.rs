@@ -11,7 +11,8 @@ use replab_model::Model;
 use replab_model::cluster::failover::lost_writes::CountedLoss;
 use replab_model::cluster::work::ledger::{WriteIds, count, ids_difference, ids_intersection, ids_union};
 use replab_model::cluster::work::loss_estimate::LossEstimate;
-use replab_model::diagnosis::situation::{Loss, Situation};
+use replab_model::cluster::work::loss_status::{ClientLoss, Loss};
+use replab_model::diagnosis::situation::Situation;
 
 use super::Walk;
 use super::outcome::{SELECT_WRITES, parse_writes};
@@ -88,7 +89,12 @@ impl LossHistory {
     }
 
     /// `own` and `earlier` are what the state line says about the last change, and about those before it.
-    fn contradiction_in_state_line(&self, own: Loss, earlier: Option<u64>, lost: Option<&WriteIds>) -> Option<String> {
+    fn contradiction_in_state_line(
+        &self,
+        own: ClientLoss,
+        earlier: Option<u64>,
+        lost: Option<&WriteIds>,
+    ) -> Option<String> {
         let index = self.changes - 1;
         let among_lost = |writes: WriteIds| count(&lost.map_or(writes.clone(), |lost| ids_intersection(&writes, lost)));
         let least = among_lost(self.surely_lost_by(index));
@@ -96,10 +102,10 @@ impl LossHistory {
         let most_earlier = count(&self.writes_of(|changes| changes.start < index));
 
         let is_true = match own {
-            Loss::Counted(writes) => (least..=most).contains(&writes),
-            Loss::CountedWithEarlier(writes) => (least..=most + most_earlier).contains(&writes),
-            Loss::Estimated(LossEstimate::Nothing | LossEstimate::NothingIfSynchronous) => least == 0,
-            Loss::Estimated(_) => true,
+            ClientLoss::Counted(writes) => (least..=most).contains(&writes),
+            ClientLoss::CountedWithEarlier(writes) => (least..=most + most_earlier).contains(&writes),
+            ClientLoss::Estimated(LossEstimate::Nothing | LossEstimate::NothingIfSynchronous) => least == 0,
+            ClientLoss::Estimated(_) => true,
         };
         let is_earlier_true = lost.is_none() || earlier.is_none_or(|writes| writes <= most_earlier);
         (!is_true || !is_earlier_true)
@@ -173,8 +179,10 @@ fn find_false_statement(
         return Some(text);
     }
 
-    let (Situation::LostWrites(Some(failover), own) | Situation::FailedOver(failover, own)) = group.situation() else {
-        return None;
+    let (failover, own) = match group.situation() {
+        Situation::LostWrites(Some(failover), work) => (failover, work.writes),
+        Situation::FailedOver(failover, Some(Loss::Nothing(_))) => (failover, ClientLoss::Counted(0)),
+        _ => return None,
     };
     history.contradiction_in_state_line(own, failover.earlier_loss.map(|loss| loss.writes), lost)
 }
@@ -204,10 +212,10 @@ fn a_loss_that_is_blamed_on_the_wrong_change_is_noticed() {
     }
 
     for (own, earlier, is_true) in [
-        (Loss::Counted(5), Some(10), true),
-        (Loss::Counted(15), None, false),
-        (Loss::Counted(5), Some(15), false),
-        (Loss::Estimated(LossEstimate::Nothing), Some(10), false),
+        (ClientLoss::Counted(5), Some(10), true),
+        (ClientLoss::Counted(15), None, false),
+        (ClientLoss::Counted(5), Some(15), false),
+        (ClientLoss::Estimated(LossEstimate::Nothing), Some(10), false),
     ] {
         let found = history.contradiction_in_state_line(own, earlier, Some(&lost));
         assert_eq!(found.is_none(), is_true, "{own:?} {earlier:?}");

@@ -63,7 +63,8 @@ impl Walk {
             match self.rng.below(20) {
                 0 => self.hold_key().await,
                 1 => self.write_own_row().await,
-                2..8 => {
+                2 => self.write_to_own_table().await,
+                3..8 => {
                     if let Some(command) = commands::draw(&self.harness.session.lab, &mut self.rng) {
                         self.step(command, false).await.ok();
                     }

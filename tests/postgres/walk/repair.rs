@@ -29,7 +29,7 @@ pub(super) enum Goal {
 }
 
 fn advice_of(lab: &Lab, goal: Goal) -> Vec<Command> {
-    let is_wanted = |command: &Command| goal == Goal::EqualCopies || !command.to_string().ends_with(" all");
+    let is_wanted = |command: &Command| goal == Goal::EqualCopies || command.spec().verb != "diff";
     let commands = lab.iter().flat_map(Model::advice).filter(is_wanted);
     commands.chain(fixes_for_disabled_subscriptions(lab)).collect()
 }

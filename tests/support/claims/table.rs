@@ -2,11 +2,12 @@
 
 use replab_model::cluster::replication::lag::LargestLag;
 use replab_model::cluster::work::commit_cost::Latency;
+use replab_model::cluster::work::loss_status::Loss;
 use replab_model::cluster::work::marked_write::Visibility;
 use replab_model::cluster::work::stale_share::StaleShare;
 use replab_model::diagnosis::clients::ClientsState;
 use replab_model::diagnosis::incident::lanes::LaneState;
-use replab_model::diagnosis::situation::{Outcome, Severity, Situation};
+use replab_model::diagnosis::situation::{Severity, Situation};
 use replab_model::vocabulary::terms::CommitLevel;
 use replab_ui::panels::topology::{BarNote, StreamState};
 
@@ -97,8 +98,7 @@ pub const CLAIMS: &[Claim] = &[
             let Situation::FailedOver(failover, loss) = &frame.situation else {
                 return None;
             };
-            let is_lossless = Outcome::of(*loss, failover.transactions.as_deref()) == Outcome::Lossless
-                && !failover.has_earlier_loss();
+            let is_lossless = loss.as_ref().is_some_and(Loss::is_nothing) && !failover.has_earlier_loss();
             let old = last_primary(frame)?;
             let is_marked = old.marks.has_lost_writes || matches!(old.marks.note, BarNote::Diverged(_));
             (is_lossless && is_marked).then(|| format!("{:?}", old.marks))
@@ -109,10 +109,7 @@ pub const CLAIMS: &[Claim] = &[
             let Situation::FailedOver(failover, loss) = &frame.situation else {
                 return None;
             };
-            require(
-                Outcome::of(*loss, failover.transactions.as_deref()) == Outcome::Lossless
-                    && !failover.has_earlier_loss(),
-            )
+            require(loss.as_ref().is_some_and(Loss::is_nothing) && !failover.has_earlier_loss())
         },
     },
     Claim {

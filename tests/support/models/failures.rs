@@ -184,6 +184,7 @@ fn record_promotion_of_s1(model: &mut Lab, fork: u64, seconds: f64) {
         fork: Some(Lsn(fork)),
         outage_us: None,
         counted: None,
+        may_have_unflushed_commits: false,
         missing_before: None,
         is_beside_working_primary: false,
         acked_wal: group.ledger.acked_wal.clone(),

@@ -14,6 +14,7 @@ use crate::cluster::primaries::subscriptions::ResolvedSubscription;
 use crate::cluster::replication::sync_rule::SyncRule;
 use crate::cluster::restore::plan::RestoreAction;
 use crate::cluster::work::comparison::{BenchTarget, ComparisonSubject};
+use crate::cluster::work::dumps::{DumpRequest, ServerDump};
 use crate::cluster::work::trace::TracePlan;
 use crate::{Lsn, NodeName};
 
@@ -73,6 +74,8 @@ pub enum Action {
     },
     /// Fails if an error in the node's configuration files would keep it from starting again. Otherwise runs the action.
     IfFilesAreValid(NodeName, Box<Self>),
+    /// Saves a server's rows, and then runs the action that discards them.
+    AfterDump(Box<ServerDump>, Box<Self>),
     Rejoin {
         node: NodeName,
         source: NodeName,
@@ -115,6 +118,7 @@ pub enum Action {
     Watch(String),
     /// Two nodes write the same row, each before it has the other's write.
     Conflict(ConflictKind, ReplicationPair),
+    /// Compares these tables, or else all published ones.
     Diff(ReplicationPair, Option<String>),
     /// Runs a conflict or a repair, and then compares these tables between each of its sides and each further group.
     ThenCompareOthers {
@@ -129,6 +133,8 @@ pub enum Action {
         pair: ReplicationPair,
         keep: usize,
         table: Option<String>,
+        /// For the other node's rows.
+        dump: DumpRequest,
     },
     /// Connects a group's subscriptions to its new primary.
     Reconnect {
@@ -160,6 +166,8 @@ pub enum Action {
         pair: ReplicationPair,
         nodes: Vec<NodeName>,
         policy: ConflictPolicy,
+        /// For the rows of the second node, which its repairs overwrite.
+        dump: DumpRequest,
     },
     /// The subscription skips the transaction that ends at `end`.
     Skip {
@@ -183,6 +191,17 @@ pub enum Action {
         /// Whether a blocked commit is waited for as long as in a session, because the user is watching it.
         is_watched: bool,
     },
+}
+
+impl Action {
+    /// The action itself, without the dump that may come before it.
+    pub fn without_dump(&self) -> &Self {
+        if let Self::AfterDump(_, action) = self {
+            action
+        } else {
+            self
+        }
+    }
 }
 
 /// Whose rights a statement has.

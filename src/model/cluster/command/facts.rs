@@ -171,8 +171,13 @@ impl Command {
         if let Self::SharedRows(command) = command {
             return !command.facts().read_only;
         }
+        self.runs_own_text()
+    }
+
+    /// Whether it runs SQL or a script that isn't the lab's.
+    pub(crate) fn runs_own_text(&self) -> bool {
         matches!(
-            command,
+            self.split_group().1,
             Self::Lab(LabCommand::Sql(_))
                 | Self::Shell(ShellCommand::Run { .. })
                 | Self::Subscriptions(SubscriptionCommand::Ddl(_))

@@ -1,4 +1,4 @@
-//! The commands for the lab as a whole: heartbeat, `verify`, `reset` and SQL.
+//! The commands for the lab as a whole: heartbeat, `verify`, `reset`, `discard` and SQL.
 
 use std::fmt;
 
@@ -43,6 +43,7 @@ pub enum LabCommand {
     Heartbeat(bool),
     Verify,
     Reset,
+    Discard(NodeName),
     Sql(Sql),
 }
 
@@ -57,6 +58,9 @@ spellings! {
     "reset" "" "restore the lab's initial state"
         with { is_destructive: true }:
         [] => Reset;
+    "discard" "NODE" "let the next repair of a node go ahead even if its rows can't be saved first"
+        with { is_destructive: true }:
+        [node] => Discard(node);
     "sql" "NODE TEXT | NODE:SESSION TEXT" "run SQL on a node; with SESSION, in a persistent session of that name"
         with { free_text_from: Some(1) } by parse_sql_command:
     display {
@@ -82,6 +86,10 @@ impl LabCommand {
                 needs_engine: true,
                 needs_confirmation: true,
                 ..CommandFacts::default()
+            },
+            Self::Discard(node) => CommandFacts {
+                needs_confirmation: true,
+                ..CommandFacts::naming_nodes(&[node])
             },
             Self::Sql(sql) => CommandFacts {
                 observed_on: NodeScope::Named,

@@ -26,14 +26,14 @@ spellings! {
     SharedRowsCommand;
     "conflict" "insert-insert | update-update | update-delete | delete-delete | unique | three-updates GROUP GROUP" "let two groups write the same row concurrently, and see what PostgreSQL does; three-updates: the first group writes before and after the second":
         [kind a b] => Conflict(kind, [a, b]);
-    "diff" "GROUP GROUP [TABLE,... | all]" "wait for in-flight writes, then compare replab.items of two groups, the tables you name, or all published tables":
+    "diff" "GROUP GROUP [TABLE,... | all]" "wait for in-flight writes, then compare all published tables of two groups, or those that you name":
         [a b] => Diff { sides: [a, b], table: None };
         [a b table] => Diff { sides: [a, b], table: Some(table) };
     "contend" "GROUP GROUP" "let two groups change the same rows for two seconds, and count the changes that are lost":
         [a b] => Contend([a, b]);
     "rehearse" "GROUP GROUP" "provoke every conflict under every conflict policy, and show the outcomes in one table":
         [a b] => Rehearse([a, b]);
-    "resolve" "GROUP GROUP keep GROUP [TABLE,... | all]" "where rows of replab.items, or of the tables you name, differ between two groups, overwrite them with the kept group's rows"
+    "resolve" "GROUP GROUP keep GROUP [TABLE,... | all]" "where rows of replab.items, or of the tables you name, differ between two groups, save yours, and overwrite them with the kept group's rows"
         with { is_destructive: true }:
         [a b "keep" keep] if [&a, &b].contains(&&keep), "the group to keep must be one of the two being compared" => Resolve { sides: [a, b], keep, table: None };
         [a b "keep" keep table] if [&a, &b].contains(&&keep), "the group to keep must be one of the two being compared" => Resolve { sides: [a, b], keep, table: Some(table) };

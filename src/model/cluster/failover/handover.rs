@@ -57,6 +57,9 @@ pub struct Handover {
     pub new: Option<NodeName>,
     /// When it began: the fault, or the moment the primary was asked to stop.
     pub started_at: Stamp,
+    /// Since when the clients' commits had been blocked by then, if they were.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blocked_since: Option<Stamp>,
     /// Whether `started_at` is the moment of the fault; else the primary was last seen healthy then.
     pub exact: bool,
     /// When the fault was detected; for a switchover, when the old primary was down.
@@ -109,6 +112,9 @@ pub struct Handover {
 /// The phases in milliseconds, each from the end of the one before; None if not reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PhaseTimes {
+    /// For how long commits had been blocked before the fault.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blocked_ms: Option<f64>,
     /// Until the fault was detected; for a switchover, until the old primary was down.
     pub detection_ms: Option<f64>,
     /// Until the new primary was chosen, fencing included.
@@ -119,7 +125,7 @@ pub struct PhaseTimes {
     pub first_ack_ms: Option<f64>,
     /// From the promotion until all other standbys followed, in parallel with the first write.
     pub repoint_ms: Option<f64>,
-    /// From the fault to the first acknowledged write.
+    /// From the fault, or from the start of that block, to the first acknowledged write.
     pub rto_ms: Option<f64>,
 }
 
@@ -129,17 +135,23 @@ impl Handover {
         self.detected.unwrap_or(self.started_at)
     }
 
+    /// When the time without writes began.
+    pub(crate) fn writes_stopped_at(&self) -> Stamp {
+        self.blocked_since.unwrap_or(self.started_at)
+    }
+
     /// How long each phase took.
     pub fn phase_times(&self) -> PhaseTimes {
         let ms = |from: Option<Stamp>, to: Option<Stamp>| Some(to?.us_since(from?) as f64 / 1e3);
         let acked = if self.idle { None } else { self.acked };
         PhaseTimes {
+            blocked_ms: ms(self.blocked_since, Some(self.started_at)),
             detection_ms: ms(Some(self.started_at), self.detected),
             election_ms: ms(self.detected, self.elected),
             promotion_ms: ms(self.elected, self.promoted),
             first_ack_ms: ms(self.promoted, acked),
             repoint_ms: ms(self.promoted, self.repointed),
-            rto_ms: ms(Some(self.started_at), acked),
+            rto_ms: ms(Some(self.writes_stopped_at()), acked),
         }
     }
 
@@ -193,6 +205,13 @@ impl Handover {
 
         let total = times.rto_ms?;
         let first = times.first_ack_ms?;
+        let (from, parts) = match times.blocked_ms {
+            Some(blocked) => (
+                "from the first blocked commit",
+                format!("blocked {blocked:.0}, {parts}"),
+            ),
+            None => (from, parts),
+        };
         Some(format!(
             "{old} to {new}: {total:.0} ms {from} to the first acknowledged write ({parts}, first write {first:.0}){others}"
         ))

@@ -24,6 +24,8 @@ pub struct CountedLoss {
     pub writes: WriteIds,
     /// Writes that this change or an earlier one has lost. No server that could tell has been read.
     pub perhaps_earlier: WriteIds,
+    /// How many writes of the lab's clients, answered or not, had been found beyond the fork by then.
+    pub writes_in_wal: u64,
 }
 
 impl CountedLoss {
@@ -59,8 +61,10 @@ impl Group {
                 self.assign_writes_of_timeline(timeline, lost, verification, &mut losses);
             }
         }
-        for (change, loss) in self.primary_changes.iter_mut().zip(losses) {
-            change.counted = Some(loss);
+        for (index, mut loss) in losses.into_iter().enumerate() {
+            let in_wal = self.transactions_lost_by(&self.primary_changes[index]);
+            loss.writes_in_wal = in_wal.map_or(0, |count| count.client_writes);
+            self.primary_changes[index].counted = Some(loss);
         }
 
         // What no change explains was deleted, or lost in a crash, and any server may still have that.

@@ -1,5 +1,5 @@
-//! One record for each change of the primary, however it came about: by the lab, by Patroni or by hand. The state line,
-//! the bars, the timeline and the hints read it.
+//! One record for each change of the primary, however it came about: by the lab, by Patroni or by hand.
+//! `work/loss_status.rs` says what it has lost.
 //!
 //! `promotion::become_primary` creates the record. The rest is added as it becomes known: the new timeline and its fork
 //! with the next sample, the outage with the first acknowledged write, and the lost writes with each `verify`
@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::failover::handover::HandoverKind;
 use crate::cluster::failover::lost_writes::CountedLoss;
 use crate::cluster::failover::reach::Reach;
+use crate::cluster::nodes::sample::NodeState;
 use crate::cluster::work::acked_wal::AckedWal;
 use crate::cluster::work::ledger::{WriteIds, count};
 use crate::cluster::work::loss_estimate::{LossEstimate, MissingWrites};
@@ -60,6 +61,8 @@ pub struct PrimaryChange {
     pub missing_before: Option<WriteIds>,
     /// Where the old primary's acknowledged writes were in its WAL.
     pub acked_wal: AckedWal,
+    /// Whether somebody else's last commits may have been acknowledged before they were in the WAL.
+    pub may_have_unflushed_commits: bool,
 }
 
 impl PrimaryChange {
@@ -90,6 +93,12 @@ pub(super) fn record(model: &mut ModelMut, new: &NodeName, kind: ChangeKind) {
         .and_then(|old| model.node(old))
         .is_some_and(Node::accepts_writes);
 
+    let may_have_unflushed_commits = old
+        .as_ref()
+        .and_then(|old| model.node(old))
+        .filter(|old| old.is_down() && old.state != NodeState::Exited(Some(0)))
+        .is_some_and(|old| model.shared.may_have_unflushed_commits(old));
+
     let change = PrimaryChange {
         at: model.shared.now,
         kind: if old.as_ref() == Some(new) {
@@ -107,6 +116,7 @@ pub(super) fn record(model: &mut ModelMut, new: &NodeName, kind: ChangeKind) {
         counted: None,
         missing_before: model.current_verification().map(|last| last.lost_ids.clone()),
         acked_wal: model.ledger.acked_wal.clone(),
+        may_have_unflushed_commits,
     };
     model.primary_changes.push(change);
     if !is_timeline_due {
@@ -168,6 +178,12 @@ impl Group {
         (change.is_promotion() && self.primary.as_ref() == Some(&change.new)).then_some(change)
     }
 
+    /// Whether the lab has since gone back to the very history that this change had left, and so had all its commits again.
+    pub(crate) fn has_returned_after(&self, change: &PrimaryChange) -> bool {
+        let mut later = self.primary_changes.iter().filter(|later| later.at > change.at);
+        change.old_history.is_some() && later.any(|later| later.history == change.old_history)
+    }
+
     /// The last verification, if it has counted the present primary's rows.
     pub fn current_verification(&self) -> Option<&Verification> {
         let verification = self.verification.as_ref()?;
@@ -176,16 +192,8 @@ impl Group {
         (verification.evaluated && is_current).then_some(verification)
     }
 
-    /// Whether a change has lost acknowledged writes, by the count or else by the estimate.
-    pub fn has_lost_writes(&self, change: &PrimaryChange) -> bool {
-        match &change.counted {
-            Some(counted) => counted.at_most() > 0,
-            None => self.estimate_loss_by(change).is_loss(),
-        }
-    }
-
     /// What the new primary lacks of the writes that the old one had acknowledged to the lab's clients.
-    pub fn estimate_loss_by(&self, change: &PrimaryChange) -> LossEstimate {
+    pub(crate) fn estimate_loss_by(&self, change: &PrimaryChange) -> LossEstimate {
         if self.is_lossless_switchover(change) {
             return LossEstimate::Nothing;
         }

@@ -53,6 +53,7 @@ pub(crate) fn on_handover_milestone(model: &mut ModelMut, id: OpId, reached: Mil
         }
         Milestone::Followed => h.repointed = Some(model.shared.now),
         Milestone::Counted(_)
+        | Milestone::Dumped(..)
         | Milestone::Sending(_)
         | Milestone::Executed(_)
         | Milestone::Measured(_)
@@ -179,6 +180,9 @@ pub(crate) fn become_primary(
 ) -> Vec<Effect> {
     model.place_writes_of_primary();
     primary_change::record(model, name, kind);
+    if let Some(watch) = &mut model.shared.watch {
+        watch.record_promotion(name);
+    }
     model.sampled_rule = None;
     model.remember_rule_before_promotion();
     carry_over_guarantees(model, name, loss_risk);

@@ -188,6 +188,11 @@ impl TransactionCount {
         !self.is_exact || !self.unlogged_tables.is_empty()
     }
 
+    /// Whether it has found rows that aren't the lab's own, or may have missed some.
+    pub fn may_have_users_rows(&self) -> bool {
+        self.transactions > 0 || self.may_have_uncounted_rows()
+    }
+
     /// Whether nobody has committed anything, not even the lab's clients.
     pub fn is_nothing(&self) -> bool {
         self.transactions == 0 && self.client_writes == 0 && !self.may_have_uncounted_rows()

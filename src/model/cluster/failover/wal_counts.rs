@@ -245,6 +245,52 @@ impl Group {
         (!is_awaited).then_some(sum)
     }
 
+    /// The committed transactions that this change of the primary has lost. None until they have been counted.
+    pub(crate) fn transactions_lost_by(&self, change: &PrimaryChange) -> Option<TransactionCount> {
+        if self.has_returned_after(change) {
+            return Some(TransactionCount::zero());
+        }
+
+        let count = self.count_beyond_fork(change);
+        if !self.is_lossless_switchover(change) {
+            return count;
+        }
+
+        // The old primary may have run as a primary again.
+        if let Some(count) = count.filter(|count| count.transactions + count.client_writes > 0) {
+            return Some(count);
+        }
+        // The lab's own switchover has compared the positions before the promotion. Patroni's is only observed.
+        let is_being_read = change.old.iter().any(|old| self.wal_counts.pending.contains(old));
+        let is_checked = self.patroni.is_none() || (change.fork.is_some() && !is_being_read);
+        is_checked.then(TransactionCount::zero)
+    }
+
+    fn count_beyond_fork(&self, change: &PrimaryChange) -> Option<TransactionCount> {
+        let mut sum = TransactionCount::zero();
+        let (old, new) = change.old_history.zip(change.history)?;
+        for timeline in self.timeline_ancestry(old) {
+            let old_reach = self.reach_of_history(old, timeline);
+            if old_reach <= self.reach_of_history(new, timeline) {
+                continue;
+            }
+
+            let from = self.first_position_outside(new, timeline)?;
+            if let Reach::Until(until) = old_reach {
+                let mut counts = self.wal_counts.counts.iter();
+                let of_old_primary = counts.find(|count| {
+                    Some(&count.node) == change.old.as_ref() && count.timeline == timeline && count.from == from
+                });
+                if until > from {
+                    sum.add(of_old_primary?.wal.count.clone());
+                }
+            } else {
+                sum.add(self.count_of_timeline(timeline, from)?);
+            }
+        }
+        Some(sum)
+    }
+
     /// Whether a timeline ends at this position, because a switchover has stopped its primary there.
     fn ends_with_switchover(&self, timeline: usize, position: Lsn) -> bool {
         let mut changes = self.primary_changes.iter();
@@ -300,36 +346,6 @@ impl Model<'_> {
             return None;
         }
         self.lost_transactions()
-    }
-
-    /// Those of them that this change of the primary has lost. None until they have been counted.
-    pub(crate) fn transactions_lost_by(self, change: &PrimaryChange) -> Option<TransactionCount> {
-        let mut sum = TransactionCount::zero();
-        if self.is_lossless_switchover(change) {
-            return Some(sum);
-        }
-
-        let (old, new) = change.old_history.zip(change.history)?;
-        for timeline in self.timeline_ancestry(old) {
-            let old_reach = self.reach_of_history(old, timeline);
-            if old_reach <= self.reach_of_history(new, timeline) {
-                continue;
-            }
-
-            let from = self.first_position_outside(new, timeline)?;
-            if let Reach::Until(until) = old_reach {
-                let mut counts = self.wal_counts.counts.iter();
-                let of_old_primary = counts.find(|count| {
-                    Some(&count.node) == change.old.as_ref() && count.timeline == timeline && count.from == from
-                });
-                if until > from {
-                    sum.add(of_old_primary?.wal.count.clone());
-                }
-            } else {
-                sum.add(self.count_of_timeline(timeline, from)?);
-            }
-        }
-        Some(sum)
     }
 
     /// Whether a server could be kept instead of the primary: it is a second primary, or may have commits that the

@@ -72,6 +72,8 @@ pub enum EntryKind {
     Diverged(NodeName),
     TimelineIdClash,
     StrandedRows,
+    /// Rows that a command discards on it were saved, or couldn't be.
+    Dumped(NodeName),
     /// Its WAL has committed transactions that the primary lacks.
     TransactionsCounted(NodeName),
 

@@ -22,6 +22,8 @@ pub enum LogEvent<'a> {
     /// A signal has killed a server process, which ends all sessions. The startup process doesn't count: its death
     /// ends the whole server.
     ProcessKilled,
+    /// A primary hasn't been shut down cleanly, so it replays its WAL.
+    CrashRecovery,
     /// A standby is ahead of the point at which its upstream's timeline forked off.
     PastFork,
     /// Replay needs a higher setting. This is the DETAIL of a WARNING if replay pauses, and of a FATAL if the server
@@ -96,6 +98,8 @@ fn event_of_recovery(text: &str) -> Option<LogEvent<'_>> {
         rest.split(' ').next()?.parse().ok().map(LogEvent::RedoDone)
     } else if text.starts_with("new timeline ") && text.contains("forked off current database system timeline") {
         Some(LogEvent::PastFork)
+    } else if text.ends_with("automatic recovery in progress") {
+        Some(LogEvent::CrashRecovery)
     } else if text == "pausing at the end of recovery" {
         Some(LogEvent::PausedAtTarget)
     } else {

@@ -6,38 +6,14 @@ use crate::cluster::log::logged_errors::Activity;
 use crate::cluster::log::pattern::{self, Values};
 
 pub(crate) mod standby_fixes;
+pub mod steps;
 mod table;
 
+pub(crate) use table::ABANDONED_TIMELINE;
 pub use table::KNOWN_ERRORS;
-pub(crate) use table::{ABANDONED_TIMELINE, RESTART_SERVER, START_SERVER};
 
 /// The role that the lab's standbys log in with.
 pub(crate) const REPLICATION_ROLE: &str = "replab_repl";
-
-/// The node in whose shell a command is typed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shell {
-    /// The node that has logged the error.
-    Own,
-    /// The same, but only while its server runs.
-    OwnIfRunning,
-    /// Its upstream, or the publisher of the subscription.
-    Upstream,
-    /// The same, but the command is left out if the subscription's connection string names no user.
-    UpstreamIfUserKnown,
-    /// The node that it should follow.
-    Source,
-    /// The same, but only if `{own_slot}` has been invalidated there.
-    SourceIfSlotIsLost,
-    /// The same, but only if `{own_slot}` is missing there or has been invalidated.
-    SourceUnlessSlotWorks,
-    /// The primary of its cluster.
-    Primary,
-    /// Each standby of the node that has logged the error, the most distant first.
-    OwnStandbys,
-    /// Each standby of its upstream, the most distant first.
-    UpstreamsStandbys,
-}
 
 /// What kind of step the commands of a diagnosis are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -72,6 +48,7 @@ pub enum LabFix {
 /// - `{source}` is the node that it should follow, and `{SOURCE}` the same as in `$P_HOST`.
 /// - `{application}` and `{own_slot}` are the `application_name` and the slot that it should use there.
 /// - `{more_senders}` and `{more_workers}` are higher than any node's `max_wal_senders` and `max_worker_processes`.
+/// - `{run}` numbers the directory with the node's old data.
 /// - `{subscription}` is in `{database}`, and connects to `{source_database}`.
 #[derive(Debug)]
 pub struct KnownError {
@@ -89,7 +66,7 @@ pub struct KnownError {
     pub quotes_restore_command: bool,
     pub explanation: &'static str,
     pub remedy: Remedy,
-    pub commands: &'static [(Shell, &'static str)],
+    pub commands: &'static [steps::Line],
     /// What shows the evidence on the node, if the command for its symptom doesn't.
     pub inspect: Option<&'static str>,
     /// The lab's own command that fixes it.

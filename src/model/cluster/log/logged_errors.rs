@@ -440,7 +440,9 @@ impl LoggedErrors {
             .process()
             .map_or(has_statement, |process| process == ServerProcess::Other);
         if is_from_client && known_errors::find(Activity::Querying, message.sqlstate(), &message.text).is_some() {
-            return Some(Activity::Querying);
+            // `ddl` uses EXPLAIN to find out whether a table would refuse a DELETE.
+            let is_trial = |line: &LogLine| line.severity == "STATEMENT" && line.text.contains("EXPLAIN DELETE");
+            return (!details.iter().any(is_trial)).then_some(Activity::Querying);
         }
 
         match message.process() {

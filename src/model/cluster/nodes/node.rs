@@ -88,12 +88,6 @@ pub struct Node {
     /// When its data directory was last seen to change while it was down. Ask [`Node::data_directory`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) directory_reading: Option<(Stamp, DataDirectory)>,
-    /// When the advice's lab command last dumped its rows.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) saved_at: Option<Stamp>,
-    /// When a count last found that it had got more transactions beyond a fork while it ran.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) own_rows_grew_at: Option<Stamp>,
     /// The last lines of its log.
     pub logs: VecDeque<LogEntry>,
     /// The errors in the log of its current run.
@@ -177,8 +171,6 @@ impl Node {
             changed_settings: BTreeMap::new(),
             files: None,
             directory_reading: None,
-            saved_at: None,
-            own_rows_grew_at: None,
             logs: VecDeque::new(),
             errors: LoggedErrors::default(),
             progress: Progress::default(),

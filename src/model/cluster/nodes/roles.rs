@@ -369,7 +369,6 @@ impl ModelMut<'_> {
                 node.shortfall = None;
             }
             node.was_seen_diverged = false;
-            node.saved_at = None;
         }
         self.wal_counts.forget_report(name);
 

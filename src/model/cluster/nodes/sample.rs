@@ -359,6 +359,8 @@ pub enum NodeObservation {
     Directory(DataDirectory),
     /// The transactions in its WAL beyond a fork.
     Wal(Box<WalReading>),
+    /// The unlogged tables that its crash recovery has emptied.
+    EmptiedTables(Vec<String>),
     /// New lines in the server's log.
     Log(Vec<LogLine>),
     /// It reached its memory limit, in megabytes, and the kernel killed one of its processes.

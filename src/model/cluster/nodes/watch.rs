@@ -92,6 +92,9 @@ pub struct ServerRows {
     pub last_read: Option<Stamp>,
     /// The query's error, while the server refuses it.
     pub error: Option<String>,
+    /// Its result when it last became the primary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at_promotion: Option<RowSet>,
 }
 
 impl ServerRows {
@@ -135,6 +138,12 @@ impl Watch {
                     server.error = error;
                 }
             }
+        }
+    }
+
+    pub(crate) fn record_promotion(&mut self, node: &NodeName) {
+        if let Some(server) = self.servers.get_mut(node) {
+            server.at_promotion = server.results.first().cloned();
         }
     }
 

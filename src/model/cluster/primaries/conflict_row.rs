@@ -102,15 +102,17 @@ impl Shared {
     /// The row's value on each group that was compared with its sides; None where there is no such row.
     pub fn values_of_conflict_row(&self, row: &ConflictRow) -> BTreeMap<GroupName, Option<String>> {
         let mut values = BTreeMap::from_iter(row.sides.clone().into_iter().zip(row.values.clone()));
-        let Some((sides, last)) = self.copies.as_ref().filter(|(_, last)| !last.others.is_empty()) else {
-            return values;
-        };
-        if row.at != self.compared_at {
-            return values;
+        let mut comparisons = Vec::new();
+        if self.conflict_row.is_none() {
+            comparisons.extend(self.differences.iter().map(|known| (&known.sides, &known.result)));
+        }
+        if let Some((sides, last)) = &self.copies
+            && row.at == self.compared_at
+        {
+            comparisons.extend(last.others.iter().map(|(sides, result)| (sides, result)));
+            comparisons.push((sides, last));
         }
 
-        let others = last.others.iter().map(|(sides, result)| (sides, result));
-        let comparisons: Vec<_> = others.chain([(sides, last)]).collect();
         // One pass may find the value that another needs.
         for (sides, result) in comparisons.iter().chain(&comparisons) {
             if let Some((_, found)) = result.listed_rows().find(|(key, _)| *key == row.key) {

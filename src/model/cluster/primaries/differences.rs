@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::command::SharedRowsCommand;
 use crate::cluster::nodes::topology::GroupName;
 use crate::cluster::primaries::shared_rows::{DiffResult, ITEMS};
 use crate::{Shared, Stamp};
@@ -14,8 +13,6 @@ use crate::{Shared, Stamp};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Difference {
     pub sides: [GroupName; 2],
-    /// The tables as the command has named them; None for the lab's own.
-    pub selection: Option<String>,
     pub at: Stamp,
     pub result: DiffResult,
     /// The full names of the tables that still differ.
@@ -23,18 +20,14 @@ pub struct Difference {
 }
 
 impl Difference {
-    /// The `diff` that repeats the comparison.
-    pub(crate) fn command(&self) -> SharedRowsCommand {
-        SharedRowsCommand::Diff {
-            sides: self.sides.clone(),
-            table: self.selection.clone(),
-        }
+    pub(crate) fn is_between(&self, groups: [&GroupName; 2]) -> bool {
+        groups.iter().all(|group| self.sides.contains(group))
     }
 }
 
 impl DiffResult {
     /// The tables that differ, and those that don't. A result that names none is about the lab's own table.
-    fn differing_and_clean_tables(&self) -> (BTreeSet<String>, BTreeSet<String>) {
+    pub(crate) fn differing_and_clean_tables(&self) -> (BTreeSet<String>, BTreeSet<String>) {
         let mut differing = BTreeSet::from_iter(self.differing_tables.clone());
         let mut compared = BTreeSet::from_iter(self.compared_tables.clone());
         if compared.is_empty() {
@@ -52,12 +45,18 @@ impl DiffResult {
 
 impl Shared {
     /// Records the result of a comparison of these two groups.
-    pub(crate) fn record_comparison(&mut self, sides: &[GroupName; 2], selection: Option<&str>, result: &DiffResult) {
+    pub(crate) fn record_comparison(&mut self, sides: &[GroupName; 2], result: &DiffResult) {
         self.copies = Some((sides.clone(), result.clone()));
         self.compared_at = self.now;
+        self.record_differences(sides, result);
 
+        let (_, clean) = result.differing_and_clean_tables();
+        self.outdate_row_check(sides.each_ref(), &clean);
+    }
+
+    pub(super) fn record_differences(&mut self, sides: &[GroupName; 2], result: &DiffResult) {
         let (differing, clean) = result.differing_and_clean_tables();
-        let is_same_pair = |known: &Difference| sides.iter().all(|side| known.sides.contains(side));
+        let is_same_pair = |known: &Difference| known.is_between(sides.each_ref());
         self.forget_differences(is_same_pair, |table| {
             clean.contains(table) || (result.has_diverged() && differing.contains(table))
         });
@@ -65,7 +64,6 @@ impl Shared {
         if result.has_diverged() {
             self.differences.push(Difference {
                 sides: sides.clone(),
-                selection: selection.map(str::to_owned),
                 at: self.now,
                 result: result.clone(),
                 tables: differing,

@@ -119,7 +119,9 @@ impl Model<'_> {
             return Lsn::default();
         }
 
-        let is_its_standby = |node: &&Node| node.is_standby() && node.history == primary.history;
+        let is_its_standby = |node: &&Node| {
+            node.is_standby() && node.history == primary.history && !self.may_have_left_its_history(node)
+        };
         let standbys = self.nodes.iter().filter(is_its_standby);
         let positions = standbys.filter_map(|node| Some(node.sample.as_ref()?.wal));
 
@@ -133,6 +135,23 @@ impl Model<'_> {
 
     /// Where the histories of a node and the primary part; None if they have the same one, or that isn't known.
     fn fork_from_primary(self, node: &Node) -> Option<Lsn> {
+        if self.may_have_left_its_history(node) {
+            return None;
+        }
         self.fork_between(node.history?, self.primary_node()?.history?)
+    }
+
+    /// Whether a standby's position may be on the next timeline already. The lab only learns that it was repointed when
+    /// the handover ends. After a switchover, the old timeline has no WAL beyond the fork.
+    fn may_have_left_its_history(self, node: &Node) -> bool {
+        let Some((history, sample)) = node.history.zip(node.sample.as_ref()) else {
+            return false;
+        };
+        let is_on_later_timeline = self.timelines.get(history).is_some_and(|own| own.id < sample.timeline);
+        let is_switched_over = self.last_promotion().is_some_and(|change| {
+            let is_left = change.old_history == Some(history) && self.is_lossless_switchover(change);
+            is_left && self.rival_primaries().next().is_none() && !self.loss_of(change).is_lost()
+        });
+        node.is_standby() && (is_on_later_timeline || is_switched_over)
     }
 }

@@ -21,6 +21,7 @@ use crate::cluster::patroni::Patroni;
 use crate::cluster::replication::sync_rule::SyncRule;
 use crate::cluster::restore::RecoveryLog;
 use crate::cluster::work::commit_cost::CommitCost;
+use crate::cluster::work::crash::Crash;
 use crate::cluster::work::history::ChartHistory;
 use crate::cluster::work::ledger::Ledger;
 use crate::cluster::work::verdict::Verification;
@@ -73,6 +74,8 @@ pub struct Group {
     pub handovers: Vec<Handover>,
     /// The changes of the primary since the cluster was built, oldest first.
     pub primary_changes: Vec<PrimaryChange>,
+    /// The crashes from which the primary has recovered in a sandbox, oldest first.
+    pub crashes: Vec<Crash>,
     /// The transactions in the WAL beyond each fork.
     pub wal_counts: WalCounts,
     /// Standbys that were unreachable at a failover or switchover, and the old primary that they still follow.

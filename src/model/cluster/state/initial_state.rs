@@ -17,6 +17,7 @@ use crate::cluster::restore::RecoveryLog;
 use crate::cluster::work::client_log::ClientLog;
 use crate::cluster::work::durability_guarantee::RuleCoverage;
 use crate::cluster::work::ledger::Ledger;
+use crate::cluster::work::other_writers::Authors;
 use crate::{Lab, LabStage, ModelMut, Node, Writer};
 
 /// Sets up the groups and starts bring-up.
@@ -29,6 +30,7 @@ pub(crate) fn start_bring_up(lab: &mut Lab, config: LabConfig) -> Vec<Effect> {
     lab.shared.read_only = config.read_only;
     lab.shared.script = config.script;
     lab.shared.disk_floor = config.disk_floor;
+    lab.shared.dumps.directory = config.dump_directory;
     lab.shared.topology = config.topology;
     let writer = Writer {
         first: config.writer.clone(),
@@ -86,6 +88,7 @@ impl ModelMut<'_> {
         self.seen_promotion = None;
         self.handovers.clear();
         self.primary_changes.clear();
+        self.crashes.clear();
         self.wal_counts = WalCounts::default();
         self.writer.unfinished_burst = None;
         self.late_standbys.clear();
@@ -99,7 +102,10 @@ impl ModelMut<'_> {
         self.shared.conflict_row = None;
         self.shared.deliveries.clear();
         self.shared.row_gaps.clear();
+        self.shared.row_checks.clear();
         self.shared.other_writers.last_active_at = None;
+        self.shared.other_writers.authors = Authors::Lab;
+        self.shared.dumps.forget_failures();
         self.shared.exam = None;
         self.shared.shop = None;
         self.shared.comparisons.clear();

@@ -20,11 +20,13 @@ use crate::cluster::old_rules::OldRule;
 use crate::cluster::primaries::conflict_row::ConflictRow;
 use crate::cluster::primaries::delivery::Delivery;
 use crate::cluster::primaries::differences::Difference;
+use crate::cluster::primaries::row_checks::RowCheck;
 use crate::cluster::primaries::row_gaps::RowGap;
 use crate::cluster::primaries::shared_rows::{ConflictPolicy, DiffResult};
 use crate::cluster::primaries::subscriptions::SubscriptionStatus;
 use crate::cluster::symptom::Badge;
 use crate::cluster::work::comparison::ComparisonTable;
+use crate::cluster::work::dumps::Dumps;
 use crate::cluster::work::exam::{Grade, Trial};
 use crate::cluster::work::marked_write::MarkedWrite;
 use crate::cluster::work::other_writers::OtherWriters;
@@ -103,6 +105,9 @@ pub struct Shared {
     pub deliveries: BTreeMap<String, Delivery>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub row_gaps: Vec<RowGap>,
+    /// The lab's own comparisons, one for each pair of groups that exchange their writes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub row_checks: Vec<RowCheck>,
     /// Two groups, and the last comparison of their copies.
     pub copies: Option<([GroupName; 2], DiffResult)>,
     /// When `copies` was last compared.
@@ -129,6 +134,7 @@ pub struct Shared {
     /// Whether programs other than the lab's own have connected to its servers.
     pub has_external_clients: bool,
     pub other_writers: OtherWriters,
+    pub dumps: Dumps,
     /// When replab last resumed after a stall: no server is to blame for silence before that.
     pub stall_ended_at: Option<Stamp>,
     /// Whether replab's own timers are firing late.

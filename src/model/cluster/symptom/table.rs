@@ -14,7 +14,7 @@
 //! 4. Name the cause in `CauseName`, in `src/model/cluster/cause_name.rs`; scripts see it as `cause`. Have the check
 //!    supply it, with `explained(cause, text).with_evidence(lines)`. Only add a fix if the evidence points to one.
 //!    Passing `Cause::Unknown` also compiles, but the user is then told that the log doesn't say why, unless you add an
-//!    arm to `explain_symptom` in `src/model/diagnosis/explanation.rs`. If a lab command repairs it, add that to
+//!    arm to `explain_symptom` in `src/model/diagnosis/analysis.rs`. If a lab command repairs it, add that to
 //!    `fix_from_cluster` in `src/model/diagnosis/advice.rs`.
 //! 5. The finding now appears in the header, the journal, `why`, `status` and reports. If the header or the journal
 //!    already reports the same thing, suppress the duplicate in `needs_badge` or `has_own_event`.
@@ -661,6 +661,33 @@ symptoms! {
         end: None,
         inspect: COUNT_WRITES,
         when: "one of [several primaries](#a-failover-among-several-primaries) has failed over or had a conflict, and their rows haven't been compared since",
+    }
+    MayHaveLost = "rows may be lost" {
+        level: Warning,
+        questions: &[Commits],
+        grace_ms: 0,
+        summary: "{node}'s crash may have lost rows",
+        end: None,
+        inspect: r#"psql -c "SHOW synchronous_commit" -c "SELECT relname FROM pg_class WHERE relpersistence = 'u'""#,
+        when: "in a sandbox, the primary has crashed with unlogged tables, or with commits that didn't wait for the disk, and you haven't run `verify` since",
+    }
+    HasLeft = "not subscribed" {
+        level: Warning,
+        questions: &[Rows],
+        grace_ms: 0,
+        summary: "{node} no longer exchanges writes with {peer}",
+        end: None,
+        inspect: r#"psql -c "SELECT subname, subenabled FROM pg_subscription""#,
+        when: "in a sandbox, one of several primaries has left the others, and hasn't joined them again",
+    }
+    NotReplicated = "table not replicated" {
+        level: Warning,
+        questions: &[Rows],
+        grace_ms: 0,
+        summary: "{node} has a table that isn't replicated",
+        end: None,
+        inspect: r#"psql -c '\dt' -c "SELECT * FROM pg_publication_tables""#,
+        when: "in a sandbox with several primaries, one of them has a table in the `lab` database that the lab doesn't publish, and that no subscription has",
     }
     RowsMissing = "rows missing" {
         level: Warning,

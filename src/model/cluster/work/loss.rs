@@ -1,8 +1,9 @@
-//! Describes the losses of a verification: "lost" only if every node that may still have a write was read, "stranded"
-//! while a node is known to have it, "unknown" if it was never answered; what each node has and lacks; and why that
-//! breaks no durability guarantee.
+//! Describes the losses of a verification: "lost" if the primary lacks an acknowledged write, also "stranded" while a
+//! node is known to have it, "unknown" if it was never answered; what each node has and lacks; and why that breaks no
+//! durability guarantee.
 
 use crate::NodeName;
+use crate::cluster::work::loss_status::Doubt;
 use crate::cluster::work::verdict::{Verdict, Verification};
 use crate::vocabulary::text::{capitalize, count_with_noun, joined, singular_or_plural};
 
@@ -11,7 +12,7 @@ use crate::vocabulary::text::{capitalize, count_with_noun, joined, singular_or_p
 pub enum LossSeverity {
     /// Nothing is missing.
     Intact,
-    /// Missing on the primary, but not gone.
+    /// Missing on some server, or perhaps lost.
     Missing,
     Lost,
     /// Neither good nor bad.
@@ -35,7 +36,7 @@ impl Verification {
         let mut differences = self.describe_differences_between_primaries();
         let mut transactions = self.describe_lost_transactions(primary);
         if self.lost == 0 {
-            let severity = if differences.is_empty() && transactions.is_none() {
+            let severity = if differences.is_empty() && transactions.is_none() && self.are_changes_lossless {
                 LossSeverity::Intact
             } else {
                 LossSeverity::Info
@@ -53,31 +54,15 @@ impl Verification {
             ));
         }
 
-        let stranded = self.stranded;
-        let found_nowhere = self.lost.saturating_sub(stranded);
-        let reports_stranded = stranded > 0 && !self.split_brain_explains_stranded(primary);
-
-        // While a node is unread, the first number is all that the primary lacks, and the stranded writes are a part of
-        // it.
-        let includes_stranded = reports_stranded && found_nowhere > 0 && !self.unread.is_empty();
-        if found_nowhere > 0 {
-            let count = if includes_stranded { self.lost } else { found_nowhere };
-            parts.push(self.describe_missing_writes(primary, count));
+        let is_explained = self.split_brain_explains_stranded(primary);
+        if self.lost > 0 && !(is_explained && self.stranded == self.lost) {
+            parts.push((LossSeverity::Lost, self.describe_lost_writes(primary)));
         }
-
-        if reports_stranded {
-            let many = if found_nowhere > 0 {
-                stranded.to_string()
-            } else {
-                format_acked_write_count(stranded)
-            };
+        if self.stranded > 0 && !is_explained {
+            let stranded = self.stranded;
             let are = singular_or_plural(stranded, "is", "are");
             let on = joined(self.held.keys(), " and ");
-            let text = if includes_stranded {
-                format!("{many} of them {are} on {on}")
-            } else {
-                format!("{many} {are} stranded: on {on}, not on {primary}")
-            };
+            let text = format!("{stranded} of them {are} stranded: on {on}, not on {primary}");
             parts.push((LossSeverity::Missing, text));
         }
 
@@ -127,17 +112,21 @@ impl Verification {
     }
 
     fn describe_lost_transactions(&self, primary: &NodeName) -> Option<(LossSeverity, String)> {
-        let count = self
-            .lost_transactions
-            .as_ref()
-            .filter(|count| count.may_have_transactions())?;
-        let text = match count.describe_transactions() {
-            Some(transactions) => {
-                let are = singular_or_plural(count.transactions, "is", "are");
-                format!("{transactions} {are} not on {primary}")
-            }
-            None => "it is unknown whether other transactions are lost, because their WAL can't be read".to_owned(),
-        };
+        if let Some(count) = &self.lost_transactions
+            && let Some(transactions) = count.describe_transactions()
+        {
+            let are = singular_or_plural(count.transactions, "is", "are");
+            let they_are = singular_or_plural(count.transactions, "it is", "they are");
+            let text = format!("{transactions} {are} not on {primary}, so {they_are} lost");
+            return Some((LossSeverity::Lost, text));
+        }
+
+        let is_inexact = self.lost_transactions.as_ref().is_some_and(|count| !count.is_exact);
+        let doubt = self.doubt.as_ref().or(is_inexact.then_some(&Doubt::WalUnread))?;
+        let text = format!(
+            "it is unknown whether other transactions are lost, because {}",
+            doubt.describe()
+        );
         Some((LossSeverity::Missing, text))
     }
 
@@ -162,25 +151,20 @@ impl Verification {
         })
     }
 
-    /// Describes `count` writes that the primary lacks. They are called lost only if every node was read, and no write
-    /// was in progress meanwhile.
-    fn describe_missing_writes(&self, primary: &NodeName, count: u64) -> (LossSeverity, String) {
-        let writes = format_acked_write_count(count);
-        let are = singular_or_plural(count, "is", "are");
+    fn describe_lost_writes(&self, primary: &NodeName) -> String {
+        let writes = format_acked_write_count(self.lost);
+        let are = singular_or_plural(self.lost, "is", "are");
         // Another group's primary may have them.
         let scope = if self.foreign.is_empty() { "" } else { " in this group" };
-        if self.count_writes_on_no_node().is_some() {
-            return (LossSeverity::Lost, format!("{writes} {are} lost{scope}"));
+        let unread = joined(self.unread_that_may_have_them(), " and ");
+        if unread.is_empty() {
+            return format!("{writes} {are} lost{scope}");
         }
 
-        let elsewhere = match joined(self.unread_that_may_have_them(), " and ").as_str() {
-            "" => format!(", nor on any other node{scope}"),
-            unread => format!("; {unread} could not be read and may still hold them"),
-        };
-
-        (
-            LossSeverity::Missing,
-            format!("{writes} {are} not on {primary}{elsewhere}"),
+        let they_are = singular_or_plural(self.lost, "it is", "they are");
+        let them = singular_or_plural(self.lost, "it", "them");
+        format!(
+            "{writes} {are} not on {primary}, so {they_are} lost{scope}; {unread} could not be read and may still hold {them}"
         )
     }
 
@@ -256,7 +240,7 @@ impl Verification {
     pub fn is_healthy(&self) -> bool {
         let missing =
             |(severity, _): (LossSeverity, String)| matches!(severity, LossSeverity::Missing | LossSeverity::Lost);
-        self.verdict == Verdict::Sound && !self.loss_phrases().into_iter().any(missing)
+        self.verdict == Verdict::Sound && self.are_changes_lossless && !self.loss_phrases().into_iter().any(missing)
     }
 
     /// The reason if an unsafe election voided the guarantee: then the rule isn't to blame.

@@ -3,9 +3,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::command::Command;
+use crate::cluster::command::CommandOrigin;
 use crate::cluster::network::links::Traffic;
-use crate::{Model, Shared, Stamp};
+use crate::cluster::nodes::statements::Statement;
+use crate::{Model, Node, Shared, Stamp};
 
 /// With `synchronous_commit = off`, a commit is in the WAL after at most three times `wal_writer_delay`.
 pub(crate) const WAL_WRITER_MS: u64 = 600;
@@ -15,6 +16,18 @@ pub struct OtherWriters {
     /// Whether a shell is open. Its programs end with it.
     pub has_open_shell: bool,
     pub(crate) last_active_at: Option<Stamp>,
+    /// Who has had the chance to write since the cluster was built.
+    pub(crate) authors: Authors,
+}
+
+/// Whose rows a cluster may have. Each value includes the earlier ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Authors {
+    /// The lab's clients, and its commands such as `conflict`.
+    #[default]
+    Lab,
+    Lesson,
+    User,
 }
 
 impl Model<'_> {
@@ -37,17 +50,52 @@ impl Shared {
 
     /// Call this before each message, so that even a short command is seen.
     pub(crate) fn record_writes_of_commands(&mut self) {
-        let mut commands = self.ops.values().filter_map(|op| op.command.as_ref());
-        if commands.any(Command::may_write_rows) {
-            self.record_other_writer();
+        for op in self.ops.values() {
+            let Some(command) = op.command.as_ref().filter(|command| command.may_write_rows()) else {
+                continue;
+            };
+
+            let authors = match op.origin {
+                _ if !command.runs_own_text() => Authors::Lab,
+                CommandOrigin::Script | CommandOrigin::Lab => Authors::Lesson,
+                CommandOrigin::User | CommandOrigin::External(_) => Authors::User,
+            };
+            self.other_writers.authors = self.other_writers.authors.max(authors);
+            self.other_writers.last_active_at = Some(self.now);
         }
+    }
+
+    /// The user has opened a shell, or one of their programs is connected.
+    pub(crate) fn record_users_access(&mut self) {
+        self.other_writers.authors = Authors::User;
+        self.record_other_writer();
+    }
+
+    /// Whether somebody else may have committed without waiting for the disk, just before this server's last sample or
+    /// since. The lab knows the server's level, and the statements that went through it.
+    pub(crate) fn may_have_unflushed_commits(&self, server: &Node) -> bool {
+        let others = &self.other_writers;
+        let has_other_delay = server.changed_settings.contains_key("wal_writer_delay");
+        let is_recent = |at: Stamp| server.sampled_at.is_none_or(|last| last.ms_since(at) < WAL_WRITER_MS);
+        let was_in_use =
+            others.has_open_shell || others.last_active_at.is_some_and(|at| has_other_delay || is_recent(at));
+
+        let turns_it_off = |statement: &Statement| {
+            let text = statement.sql.text.to_lowercase();
+            text.contains("synchronous_commit") && text.contains("off")
+        };
+        let level = server
+            .sample
+            .as_ref()
+            .map(|sample| sample.settings.synchronous_commit.as_str());
+        was_in_use && (level == Some("off") || self.statements.iter().any(turns_it_off))
     }
 
     pub(crate) fn record_traffic(&mut self, traffic: Vec<Traffic>) {
         let is_in_use = |link: &Traffic| link.waiting > 0 || !self.traffic.contains(link);
         if traffic.iter().filter(|link| link.external).any(is_in_use) {
             self.has_external_clients = true;
-            self.record_other_writer();
+            self.record_users_access();
         }
         self.traffic = traffic;
     }

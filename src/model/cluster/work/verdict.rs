@@ -27,6 +27,7 @@ use crate::cluster::failover::transactions::TransactionCount;
 use crate::cluster::primaries::row_changes::WriterChanges;
 use crate::cluster::primaries::row_gaps::UndeliveredRows;
 use crate::cluster::work::ledger::{Ledger, WriteIds, count, ids_difference, ids_intersection, ids_union};
+use crate::cluster::work::loss_status::Doubt;
 use crate::cluster::work::node_rows::{ClusterReading, NodeReading};
 use crate::vocabulary::text::{count_with_noun, pluralize, singular_or_plural};
 use crate::{NodeName, Stamp};
@@ -133,6 +134,10 @@ pub struct Verification {
     /// The other committed transactions that the primary lacks. They don't affect the verdict, because the lab doesn't
     /// know their commit level. None if they weren't counted, or if a task hides them.
     pub lost_transactions: Option<TransactionCount>,
+    /// Whether every change of the primary is known to have lost nothing.
+    pub are_changes_lossless: bool,
+    /// Why that isn't known of one of them.
+    pub doubt: Option<Doubt>,
     /// Writes that were in progress when the reading began: not evaluated.
     pub pending: u64,
     /// Whether the primary's rows were read at all: if not, losses aren't known.
@@ -439,7 +444,7 @@ mod tests {
         assert_eq!((v.lost, v.stranded, v.verdict.clone()), (3, 2, Verdict::Sound));
         assert_eq!(
             v.describe_losses(),
-            "1 acknowledged write is lost; 2 are stranded: on p, not on s1"
+            "3 acknowledged writes are lost; 2 of them are stranded: on p, not on s1"
         );
     }
 
@@ -462,10 +467,11 @@ mod tests {
     fn unread_nodes_are_mentioned() {
         let dead = NodeReading::Unreadable("connection refused".into());
         let v = verdict_of(&ledger_of((1, 10), false), &[("s1", rows(1, 7)), ("p", dead)]);
-        let words = "3 acknowledged writes are not on s1; p could not be read and may still hold them";
+        let words =
+            "3 acknowledged writes are not on s1, so they are lost; p could not be read and may still hold them";
         assert_eq!(
             (v.describe_losses().as_str(), v.loss_phrases()[0].0),
-            (words, LossSeverity::Missing)
+            (words, LossSeverity::Lost)
         );
         let dead = NodeReading::Unreadable("connection refused".into());
         let v = verdict_of(
@@ -474,7 +480,7 @@ mod tests {
         );
         assert_eq!(
             v.describe_losses(),
-            format!("{words}; 1 of them is on s2"),
+            format!("{words}; 1 of them is stranded: on s2, not on s1"),
             "as many as are missing on s1"
         );
         let dead = NodeReading::Unreadable("connection refused".into());
@@ -484,23 +490,6 @@ mod tests {
             "it is unknown whether writes are lost",
             "the primary was not read"
         );
-    }
-
-    #[test]
-    fn loss_is_not_certain_while_writes_are_pending() {
-        let mut ledger = ledger_of((1, 10), false);
-        let parts = |ledger: &Ledger| verdict_of(ledger, &[("s1", rows(1, 9)), ("p", rows(1, 9))]).loss_phrases();
-        assert_eq!(
-            parts(&ledger),
-            [(LossSeverity::Lost, "1 acknowledged write is lost".to_owned())]
-        );
-        ledger.record_attempts(&[IdRange {
-            client: 2,
-            first: 1,
-            last: 1,
-        }]);
-        let words = "1 acknowledged write is not on s1, nor on any other node";
-        assert_eq!(parts(&ledger)[0], (LossSeverity::Missing, words.to_owned()));
     }
 
     #[test]

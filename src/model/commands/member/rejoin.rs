@@ -30,7 +30,7 @@ pub(super) fn confirmation_warning(model: Model, node: &NodeName) -> String {
         None => String::new(),
     };
     let discard = model
-        .warn_of_discard("That", node)
+        .warn_of_discard(node)
         .unwrap_or_else(|| "It has no committed transaction that the primary lacks.".to_owned());
     format!(
         "{replacement}{node} will become a standby. {discard} Its unarchived WAL and its changes to pg_hba.conf are not \

@@ -283,6 +283,7 @@ impl CommandHandler for ManagedCommand {
         let action = Action::Patroni(self.action(model.view())?);
         Ok(Started::Work(match (self, &model.primary) {
             (Self::Switchover(_), Some(old)) => role_changes::protect_old_primary(model.view(), old, action),
+            (Self::Power(PowerAction::Start, node), _) => model.after_dump_of(node, action),
             _ => action,
         }))
     }

@@ -10,7 +10,7 @@ use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::nodes::inspection::WaitKind;
 use crate::cluster::nodes::progress::Inspections;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{Diagnosis, explained};
+use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{ArchiveCause, Cause, Finding};
 use crate::vocabulary::text::{capitalize, count_with_noun, singular_or_plural};
 use crate::{Model, Node};
@@ -104,11 +104,11 @@ impl<'a> Model<'a> {
         (has_backup || !self.unplanned_holes().is_empty()).then_some(ArchiveCause::Hole)
     }
 
-    pub(in crate::diagnosis) fn explain_archive(self, node: &Node, cause: ArchiveCause) -> Diagnosis {
+    pub(in crate::diagnosis) fn explain_archive(self, node: &Node, cause: ArchiveCause) -> Analysis {
         let reach = self.restorable().map(|restorable| restorable.describe());
-        let with_reach = |diagnosis| Diagnosis {
+        let with_reach = |analysis| Analysis {
             evidence: Vec::from_iter(reach.clone()),
-            ..diagnosis
+            ..analysis
         };
 
         match cause {
@@ -119,7 +119,7 @@ impl<'a> Model<'a> {
                     .quoting(node.errors.last(Activity::Archiving))
                     .fixed_by(self, ArchiveCommand::HealNode(node.name.clone()))
             }
-            ArchiveCause::LostSegment => Diagnosis {
+            ArchiveCause::LostSegment => Analysis {
                 lab_command: Some(Command::HEAL),
                 ..with_reach(explained(
                     CauseName::ArchiveFault,
@@ -168,7 +168,7 @@ impl<'a> Model<'a> {
     }
 
     /// Explains a restored copy that lacks writes from before its target.
-    fn explain_incomplete_restore(self, node: &Node) -> Diagnosis {
+    fn explain_incomplete_restore(self, node: &Node) -> Analysis {
         let missing = self.restored_writes(node).map_or(0, |writes| writes.missing);
         // The timeline that it has begun itself can't have misled it.
         let own = node.history.and_then(|index| self.timelines.get(index));
@@ -190,7 +190,7 @@ impl<'a> Model<'a> {
                 CauseName::ArchiveModeOff,
                 "The primary has archive_mode = off, so its WAL never reached the archive.".to_owned(),
             ),
-            None if self.primary_changes.iter().any(|change| self.has_lost_writes(change)) => (
+            None if self.primary_changes.iter().any(|change| self.loss_of(change).is_lost()) => (
                 CauseName::LostInFailover,
                 "A failover has lost writes, and a restore follows only one side of the fork. The result of `restore` \
                  in the journal says how to follow the other."
@@ -211,7 +211,7 @@ impl<'a> Model<'a> {
         .with_evidence(node.errors.command_output())
     }
 
-    fn explain_unstored_segment(self, node: &Node) -> Diagnosis {
+    fn explain_unstored_segment(self, node: &Node) -> Analysis {
         let segment = node.unstored_segment(self.shared.now);
         let text = format!(
             "Its archive_command reported success for {}, but the lab's archive has no such file. PostgreSQL removes \
@@ -231,7 +231,7 @@ pub(super) fn check_unused_command<'a>(node: &'a Node, found: &mut Vec<Finding<'
 }
 
 /// Says what was observed of an archiver whose symptom nothing explains.
-pub(in crate::diagnosis) fn explain_unknown_cause(node: &Node) -> Diagnosis {
+pub(in crate::diagnosis) fn explain_unknown_cause(node: &Node) -> Analysis {
     let text = match node.archiver().and_then(|archiver| archiver.failing_file.as_ref()) {
         Some(file) => {
             format!("pg_stat_archiver shows that archive_command has failed for {file}, but the log doesn't say why.")

@@ -8,7 +8,7 @@ use crate::cluster::replication::sync_rule::SyncRule;
 use crate::cluster::replication::wal_senders::streams;
 use crate::cluster::symptom::Symptom;
 use crate::cluster::work::ledger::WRITES_TABLE;
-use crate::diagnosis::explanation::{Diagnosis, explained};
+use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Cause, Finding};
 use crate::vocabulary::durations::{format_delay, format_elapsed};
 use crate::vocabulary::terms::SyncState;
@@ -44,8 +44,8 @@ impl<'a> Model<'a> {
             symptoms.push((Symptom::LockWait, Cause::Lock(lock)));
         }
         if self.write_target_name() == Some(&node.name) && !self.describe_foreign_senders().is_empty() {
-            let diagnosis = explained(CauseName::ForeignSender, self.describe_foreign_senders().join(" "));
-            symptoms.push((Symptom::ForeignSender, diagnosis.into()));
+            let analysis = explained(CauseName::ForeignSender, self.describe_foreign_senders().join(" "));
+            symptoms.push((Symptom::ForeignSender, analysis.into()));
         }
         found.extend(
             symptoms
@@ -69,8 +69,8 @@ impl<'a> Model<'a> {
         }
         if node.is_standby() && !self.writer.follows {
             let text = "`target` keeps the clients on this node, but a standby is read-only.";
-            let diagnosis = explained(CauseName::TargetIsStandby, text).in_the_lab(Some(WorkloadCommand::Target(None)));
-            return Some(diagnosis.into());
+            let analysis = explained(CauseName::TargetIsStandby, text).in_the_lab(Some(WorkloadCommand::Target(None)));
+            return Some(analysis.into());
         }
         None
     }
@@ -161,10 +161,10 @@ impl<'a> Model<'a> {
         is_refusing.then_some((Symptom::WritesFail, cause))
     }
 
-    pub(in crate::diagnosis) fn explain_waiting_commits(self, finding: &Finding) -> Diagnosis {
+    pub(in crate::diagnosis) fn explain_waiting_commits(self, finding: &Finding) -> Analysis {
         let node = finding.node;
         let is_unmet = self.write_target_name() == Some(&node.name) && self.required_standbys().blocked;
-        let mut diagnosis = if let Cause::NoFlushPosition(row) = finding.cause {
+        let mut analysis = if let Cause::NoFlushPosition(row) = finding.cause {
             let text = format!(
                 "{} is connected but isn't reporting a flush position, so PostgreSQL doesn't count it. pg_receivewal \
                  reports one only with --synchronous, so start it again with that option.",
@@ -182,14 +182,14 @@ impl<'a> Model<'a> {
         };
 
         let rule = node.sync_rule_text().unwrap_or_default();
-        diagnosis.evidence.push(format!("synchronous_standby_names = '{rule}'"));
+        analysis.evidence.push(format!("synchronous_standby_names = '{rule}'"));
         if let Some(commit) = node.longest_waiting_commit() {
             let age = format_elapsed(commit.age_us.unsigned_abs() / 1_000);
-            diagnosis
+            analysis
                 .evidence
                 .push(format!("process {} has waited in SyncRep for {age}", commit.pid));
         }
-        diagnosis.with_evidence(node.senders().map(|row| describe_sender(node, row)))
+        analysis.with_evidence(node.senders().map(|row| describe_sender(node, row)))
     }
 }
 
@@ -208,7 +208,7 @@ fn describe_sender(primary: &Node, row: &SenderRow) -> String {
     text
 }
 
-fn explain_slow_replay(standby: &Node) -> Diagnosis {
+fn explain_slow_replay(standby: &Node) -> Analysis {
     let name = &standby.name;
     let why = match standby.apply_delay_ms() {
         Some(ms) => format!(
@@ -231,7 +231,7 @@ fn holds_up_replication(node: &Node, lock: &LockWait) -> bool {
     blockers.any(|blocker| blocker.pid == lock.pid)
 }
 
-pub(in crate::diagnosis) fn explain_lock(node: &NodeName, lock: &LockWait) -> Diagnosis {
+pub(in crate::diagnosis) fn explain_lock(node: &NodeName, lock: &LockWait) -> Analysis {
     let LockWait {
         waiting,
         table,
@@ -248,7 +248,7 @@ pub(in crate::diagnosis) fn explain_lock(node: &NodeName, lock: &LockWait) -> Di
              after a restart. Ask its owner whether it needs COMMIT PREPARED or ROLLBACK PREPARED, which discards its \
              changes."
         );
-        return Diagnosis {
+        return Analysis {
             inspect: vec![ShellLine::new(node, r#"psql -c "SELECT * FROM pg_prepared_xacts""#)],
             ..explained(CauseName::PreparedTransaction, text)
         };

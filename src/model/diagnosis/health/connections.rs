@@ -2,7 +2,7 @@
 
 use crate::cluster::cause_name::CauseName;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::explained;
+use crate::diagnosis::analysis::explained;
 use crate::diagnosis::findings::{Cause, Finding};
 use crate::{Model, Node, NodeName};
 
@@ -24,9 +24,9 @@ impl<'a> Model<'a> {
             peer.address
         );
         let finding = Finding::new(node, Symptom::UnknownUpstream, Cause::Unknown);
-        let diagnosis = self.with_repointing(&finding, explained(CauseName::UnknownUpstream, text));
+        let analysis = self.with_repointing(&finding, explained(CauseName::UnknownUpstream, text));
         Some(Finding {
-            cause: diagnosis.into(),
+            cause: analysis.into(),
             ..finding
         })
     }
@@ -40,13 +40,13 @@ impl<'a> Model<'a> {
                 || (*peer != name && self.shared.regions.node_round_trip_us(name, peer) > 0)
         };
         let peer = self.direct_peers_of(node).find(is_meant_to_be_affected)?;
-        let diagnosis = explained(
+        let analysis = explained(
             CauseName::DirectConnection,
             self.describe_direct_connection(name, peer) + ".",
         );
         Some(Finding {
             peer: Some(peer),
-            ..Finding::new(node, Symptom::RelayBypassed, diagnosis.into())
+            ..Finding::new(node, Symptom::RelayBypassed, analysis.into())
         })
     }
 }

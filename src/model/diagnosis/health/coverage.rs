@@ -6,7 +6,7 @@ use crate::cluster::archive::segment::{SEGMENT_BYTES, Segment};
 use crate::cluster::cause_name::CauseName;
 use crate::cluster::nodes::sample::SenderRow;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::explained;
+use crate::diagnosis::analysis::explained;
 use crate::diagnosis::findings::{ArchiveCause, Cause, Finding, Subject};
 use crate::vocabulary::text::count_with_noun;
 use crate::{Model, Node};
@@ -24,16 +24,16 @@ impl<'a> Model<'a> {
             match &self.archive.store.error {
                 Some(why) => {
                     let text = "The archive can't be listed, so the lab can't tell how far a restore would get.";
-                    let diagnosis = explained(CauseName::ArchiveUnreadable, text).with_evidence([why]);
-                    found.push(Finding::new(node, Symptom::ArchiveUnchecked, diagnosis.into()));
+                    let analysis = explained(CauseName::ArchiveUnreadable, text).with_evidence([why]);
+                    found.push(Finding::new(node, Symptom::ArchiveUnchecked, analysis.into()));
                 }
                 None => found.extend(self.end_of_archive(node)),
             }
         } else if node.is_standby() && node.is_responding() && self.would_stop_archiving(node) {
             let text = "If it is promoted, a restore will miss everything that is written from then on. Give it archive_mode = on \
                         and the primary's archive_command now, because that needs a restart.";
-            let diagnosis = explained(CauseName::ArchiveModeOff, text).with_evidence([MODE_IS_OFF]);
-            found.push(Finding::new(node, Symptom::WouldNotArchive, diagnosis.into()));
+            let analysis = explained(CauseName::ArchiveModeOff, text).with_evidence([MODE_IS_OFF]);
+            found.push(Finding::new(node, Symptom::WouldNotArchive, analysis.into()));
         }
     }
 

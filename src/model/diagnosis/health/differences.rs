@@ -1,13 +1,16 @@
-//! Has a comparison found rows in which two primaries differ?
+//! Has a comparison found rows in which two primaries differ, or a table that only one of them has?
 
+use std::collections::BTreeSet;
+
+use super::row_gaps::advise_resolve;
 use crate::cluster::cause_name::CauseName;
-use crate::cluster::command::{SharedRowsCommand, ShellLine};
+use crate::cluster::command::ShellLine;
 use crate::cluster::primaries::differences::Difference;
 use crate::cluster::primaries::row_gaps::RowGap;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{Diagnosis, explained};
+use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Finding, Subject};
-use crate::vocabulary::text::{joined, singular_or_plural};
+use crate::vocabulary::text::{count_with_noun, joined, singular_or_plural};
 use crate::{Model, Node, NodeName};
 
 const COUNT_ITEMS: &str = r#"psql -c "SELECT count(*), sum(hashtext(t::text)) FROM replab.items t""#;
@@ -51,46 +54,95 @@ impl<'a> Model<'a> {
 
     /// Whether the finding about a difference already reports this gap.
     pub(super) fn is_listed_as_difference(self, gap: &RowGap) -> bool {
-        self.shared
-            .differences
-            .iter()
-            .any(|difference| is_about(difference, gap))
+        self.shared.differences.iter().any(|difference| {
+            let is_only_suspected = gap.missing == [0; 2] && difference.is_between(gap.sides.each_ref());
+            is_only_suspected || is_about(difference, gap)
+        })
     }
 
-    fn explain_difference(self, difference: &Difference, ends: [&NodeName; 2]) -> Diagnosis {
+    fn explain_difference(self, difference: &Difference, ends: [&NodeName; 2]) -> Analysis {
         if let Some(gap) = self.shared.row_gaps.iter().find(|gap| is_about(difference, gap))
-            && let Some(diagnosis) = self.explain_gap(gap)
+            && let Some(analysis) = self.explain_gap(gap)
         {
-            return Diagnosis {
+            return Analysis {
                 cause: CauseName::RowsDiffer,
-                ..diagnosis
+                ..analysis
             };
         }
 
         let Difference { sides, result, .. } = difference;
         let text = format!(
-            "`{}` found the difference at {}, after all changes had arrived. Replication doesn't repair it, and reports \
-             no error. Choosing one side's rows discards the other's. This problem stays listed until {} {} clean, or \
-             {} dropped.",
-            difference.command(),
+            "Replication doesn't repair a difference, and reports no error. A comparison found it at {}, after all changes \
+             had arrived. This problem stays listed until {} {} clean, or {} dropped.",
             difference.at.format_elapsed(),
             joined(&difference.tables, ", "),
             singular_or_plural(difference.tables.len() as u64, "compares", "compare"),
             singular_or_plural(difference.tables.len() as u64, "is", "are"),
         );
 
-        // Only the lab's own table is repaired without asking which side is right.
-        let is_about_items = !result.differences.is_empty();
-        let resolve = SharedRowsCommand::Resolve {
-            sides: sides.clone(),
-            keep: sides[0].clone(),
-            table: None,
-        };
-        let mut diagnosis = explained(CauseName::RowsDiffer, text).with_evidence([result.describe(sides.each_ref())]);
-        if is_about_items {
-            diagnosis.inspect = ends.map(|node| ShellLine::new(node, COUNT_ITEMS)).into();
+        let mut analysis = explained(CauseName::RowsDiffer, text).with_evidence([result.describe(sides.each_ref())]);
+        if !result.differences.is_empty() {
+            analysis.inspect = ends.map(|node| ShellLine::new(node, COUNT_ITEMS)).into();
         }
-        diagnosis.in_the_lab(is_about_items.then_some(resolve))
+        let [Some(one), Some(other)] = sides.each_ref().map(|side| self.shared.primaries.get(side)) else {
+            return analysis;
+        };
+
+        let (resolve, advice) = advise_resolve(sides, result, [one, other]);
+        analysis.explanation += &advice;
+        analysis.in_the_lab(Some(resolve))
+    }
+
+    /// Finds a primary that has left all the others. A lesson may do that on purpose.
+    pub(super) fn check_parted_groups(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
+        let Some(group) = &self.group_name else { return };
+        let mut subscriptions = self.shared.subscriptions.iter();
+        let is_subscribed = subscriptions.any(|plan| plan.from == *group || plan.to == *group);
+        if is_subscribed || self.shared.script.is_some() || self.primary.as_ref() != Some(&node.name) {
+            return;
+        }
+
+        let checks = self
+            .shared
+            .row_checks
+            .iter()
+            .filter(|check| check.sides.contains(group));
+        let Some(other) = checks.flat_map(|check| &check.sides).find(|side| *side != group) else {
+            return;
+        };
+        let text = format!(
+            "Each keeps its own writes, so their rows drift apart. `join {group} {other}` subscribes them again, but \
+             doesn't merge what they have written in between."
+        );
+        let analysis = explained(CauseName::SubscriptionDropped, text);
+        found.push(Finding {
+            peer: self.shared.primaries.get(other),
+            ..Finding::new(node, Symptom::HasLeft, analysis.into())
+        });
+    }
+
+    /// A lesson may ask why a table's rows don't arrive.
+    pub(super) fn check_unreplicated_tables(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
+        let all = self.shared.row_checks.iter().flat_map(|check| &check.unreplicated);
+        let tables: BTreeSet<&String> = all
+            .filter(|(server, _)| *server == node.name)
+            .map(|(_, table)| table)
+            .collect();
+        let Some(first) = tables.first() else { return };
+        if self.shared.script.is_some() {
+            return;
+        }
+
+        let which = match tables.len() - 1 {
+            0 => format!("{first} isn't"),
+            more => format!("{first} and {} aren't", count_with_noun(more as u64, "more table")),
+        };
+        let text = format!(
+            "{which} in the lab's publication, so no other primary gets its rows. Logical replication doesn't carry DDL \
+             either. `ddl CREATE TABLE …` creates a table on every primary, and publishes it."
+        );
+        let analysis = explained(CauseName::TableNotPublished, text).with_evidence([joined(&tables, ", ")]);
+        found.push(Finding::new(node, Symptom::NotReplicated, analysis.into()));
     }
 }
 

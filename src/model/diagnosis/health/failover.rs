@@ -5,7 +5,7 @@ use crate::cluster::command::{PatroniCommand, RuleCommand, ShellLine};
 use crate::cluster::patroni::Patroni;
 use crate::cluster::replication::takeover::Takeover;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{Diagnosis, explained};
+use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Cause, FailoverObstacle, Finding};
 use crate::vocabulary::text::joined;
 use crate::{Model, Node};
@@ -147,7 +147,7 @@ impl<'a> Model<'a> {
         }
     }
 
-    fn explain_removed_standby(self) -> Diagnosis {
+    fn explain_removed_standby(self) -> Analysis {
         let removed = self.removed_standbys_in_rule().unwrap_or_default();
         let text = format!(
             "The rule still lists {}. A listed standby may be the only one with some acknowledged writes, so a \
@@ -165,14 +165,14 @@ impl<'a> Model<'a> {
         explained(CauseName::RuleListsRemovedStandby, text).in_the_lab(command)
     }
 
-    pub(in crate::diagnosis) fn explain_failover(self, node: &Node, obstacle: FailoverObstacle) -> Diagnosis {
+    pub(in crate::diagnosis) fn explain_failover(self, node: &Node, obstacle: FailoverObstacle) -> Analysis {
         let name = &node.name;
-        let with_setting = |section: &str, diagnosis| Diagnosis {
+        let with_setting = |section: &str, analysis| Analysis {
             inspect: vec![ShellLine::new(
                 name,
                 format!("grep -A 3 ^{section}: ~/patroni.yml | grep -v password"),
             )],
-            ..diagnosis
+            ..analysis
         };
         let wrong_address = |section: &str, address: &str, consequence: &str| {
             let text = format!(
@@ -211,7 +211,7 @@ impl<'a> Model<'a> {
             FailoverObstacle::Watchdog => {
                 let text = "It requires a watchdog but can't use the device, so its Patroni would refuse the leader \
                             key. Make the device writable for Patroni, or correct its path, and reload Patroni.";
-                Diagnosis {
+                Analysis {
                     evidence: vec!["its REST API reports watchdog_failed".to_owned()],
                     ..with_setting("watchdog", explained(CauseName::PatroniWatchdog, text))
                 }

@@ -4,7 +4,7 @@ use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::{ArchiveCommand, ShellLine};
 use crate::cluster::log::logged_errors::LoggedError;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{Diagnosis, explained};
+use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Cause, Finding, Subject};
 use crate::{Model, Node};
 
@@ -28,13 +28,13 @@ impl<'a> Model<'a> {
     }
 
     /// Why a standby's `restore_command` fetches nothing. None if it has none, or if its next segment isn't archived yet.
-    pub(super) fn explain_failing_fetch(self, node: &Node) -> Option<Diagnosis> {
+    pub(super) fn explain_failing_fetch(self, node: &Node) -> Option<Analysis> {
         if !node.has_restore_command() {
             return None;
         }
 
         let name = &node.name;
-        let diagnosis = if let Some(segment) = self.archived_segment_needed_by(node) {
+        let analysis = if let Some(segment) = self.archived_segment_needed_by(node) {
             let text = format!(
                 "The archive has {segment}, which {name} needs next, but its restore_command isn't fetching it. \
                  Compare that command with the archive's path and file names. Changing the command only takes a reload."
@@ -52,27 +52,27 @@ impl<'a> Model<'a> {
 
         let mut evidence = vec![format!("its WAL ends at {}", node.sample.as_ref()?.wal)];
         evidence.extend(node.errors.command_output().map(ToString::to_string));
-        Some(Diagnosis {
+        Some(Analysis {
             evidence,
             inspect: vec![ShellLine::new(name, Symptom::NotRestoring.spec().inspect)],
-            ..diagnosis
+            ..analysis
         })
     }
 
     /// Explains a standby whose upstream has removed WAL that the archive still has.
-    pub(in crate::diagnosis) fn explain_wal_in_archive(self, node: &Node, error: &LoggedError) -> Diagnosis {
+    pub(in crate::diagnosis) fn explain_wal_in_archive(self, node: &Node, error: &LoggedError) -> Analysis {
         let name = &node.name;
         let text = format!("Its upstream has removed WAL that {name} still needs. ");
-        let mut diagnosis = explained(CauseName::WalRemoved, text).quoting(Some(error));
-        diagnosis.lab_command = Some(ArchiveCommand::Fetch(name.clone(), true).into());
+        let mut analysis = explained(CauseName::WalRemoved, text).quoting(Some(error));
+        analysis.lab_command = Some(ArchiveCommand::Fetch(name.clone(), true).into());
         if let Some(fetch) = self.explain_failing_fetch(node) {
-            diagnosis.explanation += &fetch.explanation;
-            diagnosis.evidence.extend(fetch.evidence);
-            diagnosis.inspect = fetch.inspect;
+            analysis.explanation += &fetch.explanation;
+            analysis.evidence.extend(fetch.evidence);
+            analysis.inspect = fetch.inspect;
         } else {
-            diagnosis.explanation +=
+            analysis.explanation +=
                 "The archive has that segment, so try a restore_command before you take a new base backup.";
         }
-        diagnosis
+        analysis
     }
 }

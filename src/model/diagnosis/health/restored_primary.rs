@@ -4,7 +4,7 @@ use crate::cluster::cause_name::CauseName;
 use crate::cluster::log::known_errors::Remedy;
 use crate::cluster::log::known_errors::standby_fixes::REBUILD;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{explained, rejoin};
+use crate::diagnosis::analysis::{explained, rejoin};
 use crate::diagnosis::findings::{Cause, Finding};
 use crate::{Model, Node};
 
@@ -47,13 +47,13 @@ impl<'a> Model<'a> {
             .map(|(fork, end)| format!("{primary} continued from {fork}, but {name} has WAL up to {end}"));
 
         let to_rebuild = Finding::new(ahead, Symptom::Diverged, Cause::OwnHistory);
-        let mut diagnosis = explained(CauseName::PrimaryWentBack, text).with_evidence(evidence);
-        diagnosis.fix = self.fill_commands(&to_rebuild, REBUILD, &self.values_of(&to_rebuild));
-        diagnosis.remedy = Remedy::Rebuild;
-        let diagnosis = diagnosis.in_the_lab(Some(rejoin(&ahead.name)));
+        let mut analysis = explained(CauseName::PrimaryWentBack, text).with_evidence(evidence);
+        analysis.fix = self.fill_steps(&to_rebuild, REBUILD, &self.values_of(&to_rebuild));
+        analysis.remedy = Remedy::Rebuild;
+        let analysis = analysis.in_the_lab(Some(rejoin(&ahead.name)));
         found.push(Finding {
             peer: Some(name),
-            ..Finding::new(node, Symptom::WentBack, diagnosis.into())
+            ..Finding::new(node, Symptom::WentBack, analysis.into())
         });
     }
 

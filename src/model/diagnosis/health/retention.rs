@@ -6,8 +6,9 @@ use crate::cluster::nodes::inspection::XminHolder;
 use crate::cluster::nodes::sample::SlotRow;
 use crate::cluster::primaries::subscriptions::SubscriptionStatus;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{Diagnosis, explained, rejoin};
+use crate::diagnosis::analysis::{Analysis, explained, rejoin};
 use crate::diagnosis::findings::{Finding, Subject};
+use crate::diagnosis::plan::Step;
 use crate::diagnosis::waits::describe_blocker;
 use crate::vocabulary::terms::WalStatus;
 use crate::vocabulary::text::format_bytes;
@@ -49,28 +50,28 @@ impl<'a> Model<'a> {
         planned.find(|status| status.publisher == node.name && status.name() == row.name)
     }
 
-    fn explain_slot(self, node: &Node, row: &SlotRow) -> Diagnosis {
+    fn explain_slot(self, node: &Node, row: &SlotRow) -> Analysis {
         let status = row.wal_status.unwrap_or(WalStatus::Unknown);
-        let mut diagnosis = if status == WalStatus::Lost {
+        let mut analysis = if status == WalStatus::Lost {
             self.explain_lost_slot(node, row)
         } else if status != WalStatus::Unreserved
-            && let Some(diagnosis) = self.explain_abandoned_slot(node, row)
+            && let Some(analysis) = self.explain_abandoned_slot(node, row)
         {
-            diagnosis
+            analysis
         } else {
             explain_confirmed_wal(node, row).unwrap_or_else(|| self.explain_kept_wal(node, row))
         };
         if let Some(why) = &row.invalidated {
-            diagnosis.explanation += &format!(" Its invalidation_reason is {why}.");
+            analysis.explanation += &format!(" Its invalidation_reason is {why}.");
         }
         let unconfirmed = unconfirmed_bytes(node, row).map(format_bytes);
-        diagnosis
+        analysis
             .with_evidence([format!("active = {}, wal_status = {status}", row.active)])
             .with_evidence(unconfirmed.map(|size| format!("confirmed_flush_lsn is {size} behind")))
     }
 
     /// Explains a slot that is named after one of the lab's nodes or subscriptions, if that no longer needs it.
-    fn explain_abandoned_slot(self, server: &Node, row: &SlotRow) -> Option<Diagnosis> {
+    fn explain_abandoned_slot(self, server: &Node, row: &SlotRow) -> Option<Analysis> {
         // Patroni keeps a slot for each member on every node.
         if row.active || self.patroni.is_some() || self.standby_of_slot(server, row).is_some() {
             return None;
@@ -106,8 +107,12 @@ impl<'a> Model<'a> {
 
         let drop = format!("SELECT pg_drop_replication_slot('{name}')");
         let text = format!("{name} {why}, so nothing is using its slot. The slot keeps WAL until it is dropped.");
-        Some(Diagnosis {
-            fix: vec![ShellLine::new(&server.name, format!("psql -c \"{drop}\""))],
+        Some(Analysis {
+            fix: vec![Step::run(
+                &server.name,
+                "drop the unused slot",
+                format!("psql -c \"{drop}\""),
+            )],
             lab_command: Some(Command::Lab(LabCommand::Sql(Sql {
                 node: server.name.clone(),
                 session: None,
@@ -117,7 +122,7 @@ impl<'a> Model<'a> {
         })
     }
 
-    fn explain_kept_wal(self, node: &Node, row: &SlotRow) -> Diagnosis {
+    fn explain_kept_wal(self, node: &Node, row: &SlotRow) -> Analysis {
         let standby = self.standby_of_slot(node, row).map(|standby| &standby.name);
         let consumer = standby.or(self.subscription_of_slot(node, row).map(|status| &status.subscriber));
         let (cause, why) = match consumer {
@@ -164,7 +169,7 @@ impl<'a> Model<'a> {
         }
     }
 
-    fn explain_lost_slot(self, node: &Node, row: &SlotRow) -> Diagnosis {
+    fn explain_lost_slot(self, node: &Node, row: &SlotRow) -> Analysis {
         if let Some(SubscriptionStatus { from, to, .. }) = self.subscription_of_slot(node, row) {
             let text = format!(
                 "{to} is no longer receiving {from}'s writes. `leave {to}`, then `join {from} {to}` subscribes again, \
@@ -181,8 +186,8 @@ impl<'a> Model<'a> {
                  a new slot, and a new copy of the data.",
                 node.name
             );
-            return Diagnosis {
-                fix: vec![ShellLine::new(&node.name, drop)],
+            return Analysis {
+                fix: vec![Step::run(&node.name, "drop the invalidated slot", drop)],
                 ..explained(CauseName::SlotLost, text)
             };
         };
@@ -203,13 +208,13 @@ impl<'a> Model<'a> {
             );
             (command, text)
         };
-        Diagnosis {
+        Analysis {
             lab_command: Some(command),
             ..explained(CauseName::SlotLost, text)
         }
     }
 
-    fn explain_xmin(self, node: &Node, holder: &XminHolder) -> Diagnosis {
+    fn explain_xmin(self, node: &Node, holder: &XminHolder) -> Analysis {
         let application = holder.application.as_deref();
         let standby = application.and_then(|name| self.node_by_application_name(node, name));
         let of_standby = standby
@@ -254,7 +259,7 @@ impl<'a> Model<'a> {
             ("xmin", "rows that were deleted or updated since then, so tables grow")
         };
         let text = format!("VACUUM can't remove {consequence}. {why}");
-        Diagnosis {
+        Analysis {
             evidence: vec![format!(
                 "{column} = {}, which is {} transactions old",
                 holder.xmin, holder.age
@@ -282,7 +287,7 @@ fn unconfirmed_bytes(node: &Node, row: &SlotRow) -> Option<u64> {
 }
 
 /// Explains an active logical slot whose consumer has confirmed most of the WAL that it keeps; None for any other.
-fn explain_confirmed_wal(node: &Node, row: &SlotRow) -> Option<Diagnosis> {
+fn explain_confirmed_wal(node: &Node, row: &SlotRow) -> Option<Analysis> {
     let is_mostly_confirmed = unconfirmed_bytes(node, row)? < row.kept_bytes?.unsigned_abs() / 2;
     if !row.active || !is_mostly_confirmed || row.wal_status == Some(WalStatus::Unreserved) {
         return None;

@@ -1,13 +1,16 @@
 //! Do the primaries still have the same rows, after one of their groups has failed over?
 
+use std::collections::BTreeSet;
+
 use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::SharedRowsCommand;
+use crate::cluster::nodes::topology::GroupName;
 use crate::cluster::primaries::row_gaps::{RowGap, UndeliveredRows};
-use crate::cluster::primaries::shared_rows::{ALL_TABLES, DiffResult};
+use crate::cluster::primaries::shared_rows::{ALL_TABLES, DiffResult, ITEMS};
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{Diagnosis, explained};
+use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Finding, Subject};
-use crate::vocabulary::text::count_with_noun;
+use crate::vocabulary::text::{count_with_noun, joined};
 use crate::{Model, Node, NodeName};
 
 impl<'a> Model<'a> {
@@ -48,9 +51,9 @@ impl<'a> Model<'a> {
     }
 
     /// None while one of the groups has no primary.
-    pub(super) fn explain_gap(self, gap: &RowGap) -> Option<Diagnosis> {
+    pub(super) fn explain_gap(self, gap: &RowGap) -> Option<Analysis> {
         let primaries = self.primaries_of(gap)?;
-        let mut diagnosis = match (&gap.former_primary, &gap.failed_over) {
+        let mut analysis = match (&gap.former_primary, &gap.failed_over) {
             (Some(former), _) => explained(
                 CauseName::GroupFailover,
                 format!(
@@ -83,33 +86,33 @@ impl<'a> Model<'a> {
                 present_on: primaries[1 - side].clone(),
                 rows: gap.missing[side],
             };
-            diagnosis.evidence.push(rows.describe());
+            analysis.evidence.push(rows.describe());
         }
 
         let sides = gap.sides.each_ref();
         if !self.shared.exchange_writes(sides) {
-            diagnosis.explanation += " `verify` counts the missing rows. Copy them by hand, and then run it again.";
-            return Some(diagnosis);
+            analysis.explanation += " `verify` counts the missing rows. Copy them by hand, and then run it again.";
+            return Some(analysis);
         }
         if !self.shared.are_up_to_date(sides) {
-            diagnosis.explanation +=
+            analysis.explanation +=
                 " Heal their links and repair their subscriptions before you compare them with `diff`.";
-            return Some(diagnosis);
+            return Some(analysis);
         }
 
         let (command, advice) = match &gap.diff {
-            Some(diff) => advise_resolve(gap, diff, primaries),
+            Some(diff) => advise_resolve(&gap.sides, diff, primaries),
             None => advise_diff(gap),
         };
-        diagnosis.explanation += &advice;
-        Some(diagnosis.in_the_lab(Some(command)))
+        analysis.explanation += &advice;
+        Some(analysis.in_the_lab(Some(command)))
     }
 }
 
 fn advise_diff(gap: &RowGap) -> (SharedRowsCommand, String) {
     let diff = SharedRowsCommand::Diff {
         sides: gap.sides.clone(),
-        table: Some(ALL_TABLES.to_owned()),
+        table: None,
     };
     let text = format!(
         " `resolve` keeps one side, and discards the rows that only the other has, so look at them with `{diff}` first."
@@ -119,12 +122,16 @@ fn advise_diff(gap: &RowGap) -> (SharedRowsCommand, String) {
 
 /// Keeps the side with more rows, or else the one with the first name. With a fixed order like this, repairing one pair
 /// after another ends with equal copies.
-fn advise_resolve(gap: &RowGap, diff: &DiffResult, primaries: [&NodeName; 2]) -> (SharedRowsCommand, String) {
-    let kept = usize::from((diff.missing[1], &gap.sides[1]) < (diff.missing[0], &gap.sides[0]));
+pub(super) fn advise_resolve(
+    sides: &[GroupName; 2],
+    diff: &DiffResult,
+    primaries: [&NodeName; 2],
+) -> (SharedRowsCommand, String) {
+    let kept = usize::from((diff.missing[1], &sides[1]) < (diff.missing[0], &sides[0]));
     let resolve = SharedRowsCommand::Resolve {
-        sides: gap.sides.clone(),
-        keep: gap.sides[kept].clone(),
-        table: Some(ALL_TABLES.to_owned()),
+        sides: sides.clone(),
+        keep: sides[kept].clone(),
+        table: selection_of(&diff.differing_and_clean_tables().0),
     };
 
     let replaced = primaries[1 - kept];
@@ -132,6 +139,8 @@ fn advise_resolve(gap: &RowGap, diff: &DiffResult, primaries: [&NodeName; 2]) ->
     let changed = diff.differing.saturating_sub(diff.missing.iter().sum());
     let cost = if diff.is_incomplete || diff.changing > 0 {
         format!("every row and every change that only {replaced} has; `diff` couldn't count them all")
+    } else if discarded == 0 && changed > 0 {
+        format!("{replaced}'s version of {}", count_with_noun(changed, "row"))
     } else if discarded + changed == 0 {
         format!("nothing, because {} has all of {replaced}'s rows", primaries[kept])
     } else {
@@ -141,9 +150,21 @@ fn advise_resolve(gap: &RowGap, diff: &DiffResult, primaries: [&NodeName; 2]) ->
         } else {
             String::new()
         };
-        format!("{rows} that only {replaced} has{versions}, so save what you need first")
+        format!("{rows} that only {replaced} has{versions}")
     };
-    let text =
-        format!(" According to the last `diff`, a repair would discard {cost}. `{resolve}` makes the copies equal.");
+    let text = format!(
+        " According to the last comparison, a repair would discard {cost}. `{resolve}` makes the copies equal, and \
+                 first saves any rows of yours in a file."
+    );
     (resolve, text)
+}
+
+/// How `resolve` names these tables. A name with a blank or a comma can't be in its list.
+fn selection_of(tables: &BTreeSet<String>) -> Option<String> {
+    let selection = joined(tables, ",");
+    if tables.is_empty() || tables.iter().any(|table| table.contains([' ', ','])) {
+        Some(ALL_TABLES.to_owned())
+    } else {
+        (selection != ITEMS).then_some(selection)
+    }
 }

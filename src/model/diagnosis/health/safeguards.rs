@@ -1,20 +1,22 @@
 //! Is a safeguard switched off, so that nothing fails until the next restart or failover?
 
 use crate::cluster::cause_name::CauseName;
-use crate::cluster::command::{RuleCommand, ShellLine};
+use crate::cluster::command::RuleCommand;
 use crate::cluster::failover::carried_rule;
+use crate::cluster::log::known_errors::steps::ServerAction;
 use crate::cluster::nodes::inspection::UnappliedReason;
 use crate::cluster::nodes::sample::SlotRow;
 use crate::cluster::replication::sync_rule::SyncRule;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{Diagnosis, explained};
+use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Finding, Subject};
+use crate::diagnosis::plan::Step;
 use crate::{Model, Node};
 
 impl<'a> Model<'a> {
     pub(super) fn check_safeguards(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
-        let mut add = |symptom, subject, diagnosis: Option<Diagnosis>| {
-            found.extend(diagnosis.map(|diagnosis| Finding::new(node, symptom, diagnosis.into()).about(subject)));
+        let mut add = |symptom, subject, analysis: Option<Analysis>| {
+            found.extend(analysis.map(|analysis| Finding::new(node, symptom, analysis.into()).about(subject)));
         };
         add(Symptom::PendingRestart, Subject::Node, self.pending_restart(node));
         add(Symptom::ConfigError, Subject::Node, config_errors(node));
@@ -50,7 +52,7 @@ impl<'a> Model<'a> {
         }
     }
 
-    fn pending_restart(self, node: &Node) -> Option<Diagnosis> {
+    fn pending_restart(self, node: &Node) -> Option<Analysis> {
         let settings = &node.setup()?.pending_restart;
         if settings.is_empty() {
             return None;
@@ -70,7 +72,7 @@ impl<'a> Model<'a> {
     }
 
     /// A second primary has a finding of its own.
-    fn missing_standby_signal(self, node: &Node) -> Option<Diagnosis> {
+    fn missing_standby_signal(self, node: &Node) -> Option<Analysis> {
         let is_rival = self.rival_primaries().any(|rival| rival.name == node.name);
         if !node.inspections()?.last.lacks_standby_signal || is_rival {
             return None;
@@ -79,8 +81,12 @@ impl<'a> Model<'a> {
         if node.is_standby() {
             let text =
                 "It is still a standby, but its next start would make it a second primary, and a promotion would fail.";
-            return Some(Diagnosis {
-                fix: vec![ShellLine::new(&node.name, "touch $PGDATA/standby.signal")],
+            return Some(Analysis {
+                fix: vec![Step::run(
+                    &node.name,
+                    "keep it a standby",
+                    "touch $PGDATA/standby.signal",
+                )],
                 ..explained(CauseName::StandbySignalRemoved, text)
             });
         }
@@ -92,12 +98,12 @@ impl<'a> Model<'a> {
         (node.sample.as_ref()?.timeline == 1).then(|| explained(CauseName::ConninfoIgnored, text))
     }
 
-    fn missing_rule(self, primary: &Node) -> Option<Diagnosis> {
+    fn missing_rule(self, primary: &Node) -> Option<Analysis> {
         if !primary.sync_rule_text()?.is_empty() {
             return None;
         }
 
-        let diagnosis = match &self.patroni {
+        let analysis = match &self.patroni {
             Some(patroni) if patroni.keys.config.is_synchronous() => {
                 let has_standby = self
                     .standbys_of(&primary.name)
@@ -124,10 +130,10 @@ impl<'a> Model<'a> {
             )
             .in_the_lab(self.command_restoring_rule(primary)),
         };
-        Some(diagnosis.with_evidence(["synchronous_standby_names = ''"]))
+        Some(analysis.with_evidence(["synchronous_standby_names = ''"]))
     }
 
-    fn rule_on_standby(self, node: &Node) -> Option<Diagnosis> {
+    fn rule_on_standby(self, node: &Node) -> Option<Analysis> {
         let primary = self.primary_node()?;
         if !node.is_standby() || !primary.sync_rule_text()?.is_empty() {
             return None;
@@ -146,7 +152,7 @@ impl<'a> Model<'a> {
         Some(explained(CauseName::RuleOnStandby, text).with_evidence([evidence]))
     }
 
-    fn weaker_rule(self, primary: &Node) -> Option<Diagnosis> {
+    fn weaker_rule(self, primary: &Node) -> Option<Analysis> {
         let earlier = self.weakened_rule()?;
         let current = self.primary_sync_rule().filter(SyncRule::is_on)?;
         let text = format!(
@@ -156,8 +162,8 @@ impl<'a> Model<'a> {
             primary.name
         );
         let evidence = format!("synchronous_standby_names = '{}'", current.to_setting_value());
-        let diagnosis = explained(CauseName::RuleWeakenedAtPromotion, text).with_evidence([evidence]);
-        Some(diagnosis.in_the_lab(self.command_restoring_rule(primary)))
+        let analysis = explained(CauseName::RuleWeakenedAtPromotion, text).with_evidence([evidence]);
+        Some(analysis.in_the_lab(self.command_restoring_rule(primary)))
     }
 
     /// None while too few standbys are streaming, because the rule would then block all commits.
@@ -170,7 +176,7 @@ impl<'a> Model<'a> {
         (self.write_target_name() == Some(&primary.name)).then_some(RuleCommand::Sync(rule))
     }
 
-    fn missing_slot_copy(self, primary: &Node, slot: &SlotRow) -> Option<Diagnosis> {
+    fn missing_slot_copy(self, primary: &Node, slot: &SlotRow) -> Option<Analysis> {
         let mut evidence = Vec::new();
         for standby in self.standbys_of(&primary.name) {
             let copy = standby.sample.as_ref()?.slots.iter().find(|row| row.name == slot.name);
@@ -190,7 +196,7 @@ impl<'a> Model<'a> {
     }
 
     /// The samples of two servers aren't simultaneous, so only standbys that aren't streaming can be compared.
-    fn subscriber_ahead(self, primary: &Node, slot: &SlotRow) -> Option<Diagnosis> {
+    fn subscriber_ahead(self, primary: &Node, slot: &SlotRow) -> Option<Analysis> {
         let confirmed = slot.confirmed?;
         let mut evidence = vec![format!("confirmed_flush_lsn = {confirmed}")];
         for standby in self.standbys_of(&primary.name) {
@@ -207,7 +213,7 @@ impl<'a> Model<'a> {
     }
 }
 
-fn weak_commit_level(primary: &Node) -> Option<Diagnosis> {
+fn weak_commit_level(primary: &Node) -> Option<Analysis> {
     let settings = &primary.sample.as_ref()?.settings;
     let level = settings.synchronous_commit.as_str();
     if settings.synchronous_standby_names.is_empty() || !["off", "local"].contains(&level) {
@@ -220,7 +226,7 @@ fn weak_commit_level(primary: &Node) -> Option<Diagnosis> {
     Some(explained(CauseName::SynchronousCommitOff, text).with_evidence([format!("synchronous_commit = {level}")]))
 }
 
-fn config_errors(node: &Node) -> Option<Diagnosis> {
+fn config_errors(node: &Node) -> Option<Analysis> {
     let errors = &node.inspections()?.last.config_errors;
     if errors.is_empty() {
         return None;
@@ -231,14 +237,14 @@ fn config_errors(node: &Node) -> Option<Diagnosis> {
     Some(explained(CauseName::ConfigError, text).with_evidence(errors))
 }
 
-fn unapplied_edits(node: &Node) -> Option<Diagnosis> {
+fn unapplied_edits(node: &Node) -> Option<Analysis> {
     let edits = &node.inspections()?.last.unapplied_edits;
     let evidence = edits.iter().map(|edit| &edit.description);
     if edits.iter().any(|edit| edit.reason == UnappliedReason::NotReloaded) {
         let text = "Its files have changed, but a server only reads them when it starts or reloads. Check the edit first, \
                     because a wrong one can block commits or refuse logins. Some settings then still need a restart.";
-        return Some(Diagnosis {
-            fix: vec![ShellLine::new(&node.name, "pg_ctl reload")],
+        return Some(Analysis {
+            fix: vec![Step::server(&node.name, ServerAction::Reload)],
             ..explained(CauseName::NotReloaded, text).with_evidence(evidence)
         });
     }
@@ -249,7 +255,7 @@ fn unapplied_edits(node: &Node) -> Option<Diagnosis> {
     (!edits.is_empty()).then(|| explained(CauseName::SettingOverridden, text).with_evidence(evidence))
 }
 
-fn missing_hint_logging(primary: &Node) -> Option<Diagnosis> {
+fn missing_hint_logging(primary: &Node) -> Option<Analysis> {
     if !primary.setup()?.lacks_hint_logging {
         return None;
     }

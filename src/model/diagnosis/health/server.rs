@@ -2,12 +2,13 @@
 
 use super::standbys::SILENCE_MS;
 use crate::cluster::cause_name::CauseName;
+use crate::cluster::command::Command;
 use crate::cluster::log::known_errors::{find_client_error, is_lasting_refusal};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::nodes::inspection::{Wait, WaitKind};
 use crate::cluster::nodes::sample::NodeState;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::explained;
+use crate::diagnosis::analysis::explained;
 use crate::diagnosis::findings::{Cause, Finding};
 use crate::{Model, Node};
 
@@ -22,8 +23,8 @@ pub(super) fn check_inspections<'a>(node: &'a Node, found: &mut Vec<Finding<'a>>
     if let Some(why) = &node.progress.inspection_error {
         let text = "The lab's query of pg_stat_activity is failing, so it wouldn't notice a lock, a stuck copy, a refused login or \
                     anything that holds back VACUUM.";
-        let diagnosis = explained(CauseName::InspectionFails, text).with_evidence([why]);
-        found.push(Finding::new(node, Symptom::Unchecked, diagnosis.into()));
+        let analysis = explained(CauseName::InspectionFails, text).with_evidence([why]);
+        found.push(Finding::new(node, Symptom::Unchecked, analysis.into()));
     }
 }
 
@@ -48,6 +49,23 @@ impl<'a> Model<'a> {
         {
             found.push(Finding::new(node, Symptom::NoLogin, Cause::ClientError(why)));
         }
+    }
+
+    pub(super) fn check_crash(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
+        let Some((crash, doubt)) = self.unverified_crash().filter(|(crash, _)| crash.node == node.name) else {
+            return;
+        };
+        let text = format!(
+            "It has recovered from a crash, and {}. `verify` counts the writes of the lab's clients, and ends this warning.",
+            doubt.describe()
+        );
+        let evidence = format!("at {}: automatic recovery in progress", crash.at.format_elapsed());
+        let analysis = explained(CauseName::CrashRecovery, text).with_evidence([evidence]);
+        found.push(Finding::new(
+            node,
+            Symptom::MayHaveLost,
+            analysis.in_the_lab(Some(Command::VERIFY)).into(),
+        ));
     }
 
     /// Finds a recent error that replication has caused for one of the user's clients.

@@ -5,8 +5,9 @@
 use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::{Command, ShellLine};
 use crate::cluster::network::links::LinkEnd;
-use crate::diagnosis::explanation::{Diagnosis, explained};
+use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Cause, ShutdownCause};
+use crate::diagnosis::plan::Step;
 use crate::vocabulary::text::{capitalize, count_with_noun, format_bytes, joined};
 use crate::{Model, Node, NodeName};
 
@@ -64,15 +65,15 @@ impl<'a> Model<'a> {
         })
     }
 
-    pub(in crate::diagnosis) fn explain_shutdown(self, node: &Node, cause: ShutdownCause) -> Diagnosis {
+    pub(in crate::diagnosis) fn explain_shutdown(self, node: &Node, cause: ShutdownCause) -> Analysis {
         let name = &node.name;
         match cause {
             ShutdownCause::Clients => {
                 let text = "A smart shutdown refuses new connections, and waits until all clients have disconnected. A fast \
                             shutdown ends their sessions, and rolls back their open transactions.";
-                Diagnosis {
+                Analysis {
                     evidence: vec!["LOG: received smart shutdown request".to_owned()],
-                    fix: vec![ShellLine::new(name, "pg_ctl stop -m fast")],
+                    fix: vec![Step::run(name, "end the sessions, and stop", "pg_ctl stop -m fast")],
                     ..explained(CauseName::SmartShutdown, text)
                 }
             }
@@ -83,7 +84,7 @@ impl<'a> Model<'a> {
                      command is waiting for. `kill {name}` doesn't wait, and the segments stay in pg_wal until {name} \
                      runs as a primary again."
                 );
-                Diagnosis {
+                Analysis {
                     evidence: vec![format!(
                         "At the last sample, the archiver still had {} to archive",
                         count_with_noun(waiting, "file")
@@ -103,7 +104,7 @@ impl<'a> Model<'a> {
                      such a receiver ends the wait.",
                     capitalize(&joined(reasons.iter().map(|reason| &reason.text), "; "))
                 );
-                Diagnosis {
+                Analysis {
                     lab_command: has_fault.then_some(Command::HEAL),
                     ..explained(CauseName::ShutdownWaitsForReceivers, text)
                 }

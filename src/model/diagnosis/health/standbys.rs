@@ -5,15 +5,17 @@ use std::iter::successors;
 use super::{LARGE_GAP_BYTES, RETRY_MS};
 use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::{MemberCommand, NodeCommand, ShellLine};
-use crate::cluster::log::known_errors::{RESTART_SERVER, Remedy, Shell, standby_fixes};
+use crate::cluster::log::known_errors::steps::ServerAction;
+use crate::cluster::log::known_errors::{Remedy, standby_fixes};
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::nodes::inspection::{Wait, WaitKind};
 use crate::cluster::nodes::standby_settings::PauseReason;
 use crate::cluster::replication::status::LinkStatus;
 use crate::cluster::symptom::Symptom;
 use crate::cluster::wording;
-use crate::diagnosis::explanation::{Diagnosis, explained, rejoin};
+use crate::diagnosis::analysis::{Analysis, explained, rejoin};
 use crate::diagnosis::findings::{Cause, Finding};
+use crate::diagnosis::plan::Step;
 use crate::vocabulary::durations::format_delay;
 use crate::vocabulary::terms::Stream;
 use crate::vocabulary::text::format_bytes;
@@ -125,8 +127,8 @@ impl<'a> Model<'a> {
              Once it has replayed anything that {primary} lacks, it must be rewound like {rival} itself."
         );
         let evidence = format!("{rival} and {primary} are both primaries");
-        let diagnosis = explained(CauseName::UpstreamIsRival, text).with_evidence([evidence]);
-        Some((Symptom::FollowsRival, diagnosis.into()))
+        let analysis = explained(CauseName::UpstreamIsRival, text).with_evidence([evidence]);
+        Some((Symptom::FollowsRival, analysis.into()))
     }
 
     /// The problem of a standby that is streaming from a server that gets none of the primary's WAL itself.
@@ -220,7 +222,7 @@ impl<'a> Model<'a> {
     }
 
     /// Says at which stage a standby falls behind.
-    pub(in crate::diagnosis) fn explain_lag(self, node: &Node) -> Diagnosis {
+    pub(in crate::diagnosis) fn explain_lag(self, node: &Node) -> Analysis {
         let status = self.standby_status(node);
         let behind = status.behind.unwrap_or_default();
         let unreceived = status.unreceived_bytes().unwrap_or_default().min(behind);
@@ -231,7 +233,7 @@ impl<'a> Model<'a> {
         } else {
             "Most of that WAL has arrived, but replay can't keep up with the upstream. Replay runs in a single process."
         };
-        Diagnosis {
+        Analysis {
             evidence: vec![format!(
                 "{} not yet received, and another {} not yet replayed",
                 format_bytes(unreceived),
@@ -241,9 +243,9 @@ impl<'a> Model<'a> {
         }
     }
 
-    pub(in crate::diagnosis) fn explain_missing_source(self, finding: &Finding) -> Diagnosis {
+    pub(in crate::diagnosis) fn explain_missing_source(self, finding: &Finding) -> Analysis {
         let standby = &finding.node.name;
-        let diagnosis = if streams_from_itself(finding.node) {
+        let analysis = if streams_from_itself(finding.node) {
             let text = format!(
                 "Its primary_conninfo points to {standby} itself, so it looks connected, but gets no new WAL. On a \
                  server, localhost is always that server."
@@ -260,13 +262,13 @@ impl<'a> Model<'a> {
         } else {
             explained(CauseName::NoConninfo, format!("{standby} has no primary_conninfo."))
         };
-        self.with_repointing(finding, diagnosis)
+        self.with_repointing(finding, analysis)
     }
 
     /// Explains a standby or a subscriber whose upstream is down or silent.
-    pub(in crate::diagnosis) fn explain_unavailable_peer(self, finding: &Finding, peer: &str) -> Diagnosis {
+    pub(in crate::diagnosis) fn explain_unavailable_peer(self, finding: &Finding, peer: &str) -> Analysis {
         let node = finding.node;
-        let mut diagnosis = explained(
+        let mut analysis = explained(
             CauseName::UpstreamUnavailable,
             format!("{peer} isn't responding. `why {peer}` says why."),
         );
@@ -277,32 +279,32 @@ impl<'a> Model<'a> {
             && self.patroni.is_none()
             && let Some(primary) = self.primary_node().filter(|primary| primary.accepts_writes())
         {
-            diagnosis.explanation += &format!(
+            analysis.explanation += &format!(
                 " {} is the primary now, but PostgreSQL doesn't repoint a standby.",
                 primary.name
             );
             if self.can_follow(node, primary) {
-                return self.with_repointing(finding, diagnosis);
+                return self.with_repointing(finding, analysis);
             }
         }
-        diagnosis
+        analysis
     }
 
     /// Adds the fix that makes a standby stream from its source.
-    pub(in crate::diagnosis) fn with_repointing(self, finding: &Finding, diagnosis: Diagnosis) -> Diagnosis {
+    pub(in crate::diagnosis) fn with_repointing(self, finding: &Finding, analysis: Analysis) -> Analysis {
         let standby = finding.node.name.clone();
         let follow = self
             .source_of_changes(finding)
             .map(|upstream| MemberCommand::Follow { standby, upstream });
-        Diagnosis {
-            fix: self.fill_commands(finding, standby_fixes::REPOINT_WITH_SLOT, &self.values_of(finding)),
+        Analysis {
+            fix: self.fill_steps(finding, standby_fixes::REPOINT_WITH_SLOT, &self.values_of(finding)),
             remedy: Remedy::Repoint,
-            ..diagnosis.in_the_lab(follow)
+            ..analysis.in_the_lab(follow)
         }
     }
 
     /// Explains a second primary, or a standby that has diverged.
-    pub(in crate::diagnosis) fn explain_history(self, finding: &Finding) -> Diagnosis {
+    pub(in crate::diagnosis) fn explain_history(self, finding: &Finding) -> Analysis {
         let name = &finding.node.name;
         let Some(source) = self.source_of_changes(finding) else {
             return explained(
@@ -323,12 +325,12 @@ impl<'a> Model<'a> {
         if let Some(target) = finding.node.setup().and_then(|setup| setup.recovery_target.as_ref()) {
             text += &format!(" It has {target}, which can end recovery. pg_basebackup copies such a setting.");
             let before_start = commands.len() - 1;
-            commands.insert(before_start, (Shell::Own, standby_fixes::COMMENT_OUT_TARGET));
+            commands.insert(before_start, standby_fixes::COMMENT_OUT_TARGET);
         }
 
-        Diagnosis {
+        Analysis {
             evidence: Vec::from_iter(self.describe_own_timeline(finding.node)),
-            fix: self.fill_commands(finding, &commands, &self.values_of(finding)),
+            fix: self.fill_steps(finding, &commands, &self.values_of(finding)),
             lab_command: Some(rejoin(name).into()),
             remedy: Remedy::Rebuild,
             ..explained(CauseName::OwnHistory, text)
@@ -349,15 +351,18 @@ impl<'a> Model<'a> {
         })
     }
 
-    pub(in crate::diagnosis) fn explain_pause(self, node: &Node, reason: &PauseReason) -> Diagnosis {
+    pub(in crate::diagnosis) fn explain_pause(self, node: &Node, reason: &PauseReason) -> Analysis {
         let name = &node.name;
         match (reason, node.recovery_target()) {
             (PauseReason::Postgres(low), _) => {
                 let raise = format!("psql -c \"ALTER SYSTEM SET {} = {}\"", low.setting, low.needed);
                 let text = "PostgreSQL has paused replay, because a setting is lower than on the primary.";
-                Diagnosis {
+                Analysis {
                     evidence: vec![low.to_string()],
-                    fix: vec![ShellLine::new(name, raise), ShellLine::new(name, RESTART_SERVER)],
+                    fix: vec![
+                        Step::run(name, "match the primary", raise),
+                        Step::server(name, ServerAction::Restart),
+                    ],
                     lab_command: Some(NodeCommand::Raise(name.clone()).into()),
                     remedy: Remedy::ChangeSetting,
                     ..explained(CauseName::SettingBelowPrimary, text)
@@ -367,13 +372,13 @@ impl<'a> Model<'a> {
                 let text = "Replay is paused, and a recovery target is set, so resuming may end recovery at that \
                             target. If the target is protecting rows from a later change, copy those rows first. If \
                             you remove the target and restart, that change will be replayed.";
-                Diagnosis {
+                Analysis {
                     evidence: vec![target.to_string()],
                     inspect: vec![ShellLine::new(name, SHOW_TARGETS)],
                     ..explained(CauseName::RecoveryTarget, text)
                 }
             }
-            (PauseReason::User | PauseReason::Target | PauseReason::Unknown, None) => Diagnosis {
+            (PauseReason::User | PauseReason::Target | PauseReason::Unknown, None) => Analysis {
                 evidence: vec!["pg_is_wal_replay_paused() is true".to_owned()],
                 ..explained(
                     CauseName::ReplayPaused,
@@ -390,7 +395,7 @@ impl<'a> Model<'a> {
 }
 
 /// Explains a standby whose WAL would have to come through `upstream`.
-pub(in crate::diagnosis) fn explain_cut_off_upstream(finding: &Finding, upstream: &Node) -> Diagnosis {
+pub(in crate::diagnosis) fn explain_cut_off_upstream(finding: &Finding, upstream: &Node) -> Analysis {
     let name = &upstream.name;
     if upstream.is_restored {
         let text = format!("Its WAL comes from {name}, which is a restored copy, and so gets none of the primary's.");
@@ -410,9 +415,9 @@ fn streams_from_itself(node: &Node) -> bool {
 }
 
 /// Explains a standby that hasn't reached its recovery target yet.
-fn explain_target(node: &Node) -> Diagnosis {
+fn explain_target(node: &Node) -> Analysis {
     let Some(target) = node.recovery_target() else {
-        return Diagnosis::default();
+        return Analysis::default();
     };
 
     let action = match target.action.as_str() {
@@ -421,7 +426,7 @@ fn explain_target(node: &Node) -> Diagnosis {
         _ => "pauses replay",
     };
     let text = format!("It has {target}, so it {action} when it gets there. pg_basebackup copies such a setting.");
-    Diagnosis {
+    Analysis {
         evidence: vec![target.to_string()],
         inspect: vec![ShellLine::new(&node.name, SHOW_TARGETS)],
         ..explained(CauseName::RecoveryTarget, text)
@@ -429,13 +434,13 @@ fn explain_target(node: &Node) -> Diagnosis {
 }
 
 /// Explains a standby that is behind because of `recovery_min_apply_delay`.
-pub(in crate::diagnosis) fn explain_apply_delay(node: &Node) -> Diagnosis {
+pub(in crate::diagnosis) fn explain_apply_delay(node: &Node) -> Analysis {
     let delay = format_delay(node.apply_delay_ms().unwrap_or_default());
     let text = format!(
         "It replays each commit {delay} late, because of recovery_min_apply_delay. If that isn't intended, set it to \
          0. The standby then replays everything at once, including any mistake that the delay is still holding back."
     );
-    Diagnosis {
+    Analysis {
         evidence: vec![format!("recovery_min_apply_delay = {delay}")],
         ..explained(CauseName::ApplyDelay, text)
     }

@@ -2,7 +2,7 @@
 
 use crate::cluster::cause_name::CauseName;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::explained;
+use crate::diagnosis::analysis::explained;
 use crate::diagnosis::findings::Finding;
 use crate::{Model, Node};
 
@@ -19,8 +19,8 @@ impl<'a> Model<'a> {
                      look for duplicate rows."
                 );
                 let evidence = format!("the subscription {} has origin = any", subscription.name);
-                let diagnosis = explained(CauseName::ForwardingLoop, text).with_evidence([evidence]);
-                found.push(Finding::new(node, Symptom::SubscriptionLoop, diagnosis.into()));
+                let analysis = explained(CauseName::ForwardingLoop, text).with_evidence([evidence]);
+                found.push(Finding::new(node, Symptom::SubscriptionLoop, analysis.into()));
                 return;
             }
         }

@@ -3,18 +3,23 @@
 use super::{LARGE_GAP_BYTES, RETRY_MS};
 use crate::cluster::cause_name::CauseName;
 use crate::cluster::command::SubscriptionCommand;
-use crate::cluster::log::known_errors::Shell;
+use crate::cluster::log::known_errors::steps::{Line, Shell, run, show};
 use crate::cluster::nodes::inspection::{Inspection, SubscriptionProgress, Wait, WaitKind};
 use crate::cluster::nodes::progress::WAL_PAGE_BYTES;
 use crate::cluster::nodes::setup::SampledSubscription;
 use crate::cluster::primaries::subscription_status::describe_forwarding_loop;
 use crate::cluster::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{Diagnosis, explained};
+use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Cause, Finding, Subject, SubscriptionCause};
 use crate::vocabulary::text::{format_bytes, joined};
 use crate::{Model, Node, NodeName};
 
+const ENABLE: Line = run(
+    Shell::Own,
+    "start its worker again",
+    r#"psql -d {database} -c "ALTER SUBSCRIPTION {subscription} ENABLE""#,
+);
 /// A worker that has read no message for this long, although its publisher has more WAL, is stuck.
 const SILENT_WORKER_MS: u64 = 3_000;
 
@@ -85,9 +90,9 @@ impl<'a> Model<'a> {
             let publisher = planned.map(|status| &status.publisher).or(row.publisher.node.as_ref());
             let mut symptom = self.subscription_symptom(node, row, publisher);
             if let Some((_, cause)) = &mut symptom
-                && let Some(diagnosis) = self.explain_former_primary(node, row)
+                && let Some(analysis) = self.explain_former_primary(node, row)
             {
-                *cause = diagnosis.into();
+                *cause = analysis.into();
             }
             found.extend(symptom.map(|symptom| finding(Subject::Subscription(row), publisher, symptom)));
         }
@@ -111,7 +116,7 @@ impl<'a> Model<'a> {
     }
 
     /// Explains a subscription that the lab couldn't repoint when one of its groups got a new primary.
-    fn explain_former_primary(self, node: &Node, row: &SampledSubscription) -> Option<Diagnosis> {
+    fn explain_former_primary(self, node: &Node, row: &SampledSubscription) -> Option<Analysis> {
         if self.primary.as_ref() != Some(&node.name) {
             return None;
         }
@@ -233,28 +238,25 @@ impl<'a> Model<'a> {
         readings.lasting_wait().or_else(|| missing_tables(readings))
     }
 
-    pub(in crate::diagnosis) fn explain_subscription(self, finding: &Finding, cause: SubscriptionCause) -> Diagnosis {
+    pub(in crate::diagnosis) fn explain_subscription(self, finding: &Finding, cause: SubscriptionCause) -> Analysis {
         let name = &finding.node.name;
         let publisher = finding.peer.map_or("the publisher", NodeName::as_str);
-        let commands = |shell, script| self.fill_commands(finding, &[(shell, script)], &self.values_of(finding));
-        let with_tables = |diagnosis| Diagnosis {
+        let commands = |shell, script| self.fill_commands(finding, &[show(shell, script)], &self.values_of(finding));
+        let with_tables = |analysis| Analysis {
             inspect: [
                 commands(Shell::Upstream, SHOW_PUBLISHED),
                 commands(Shell::Own, SHOW_TABLES),
             ]
             .concat(),
-            ..diagnosis
+            ..analysis
         };
         match cause {
             SubscriptionCause::Disabled => {
                 let text = "The subscription was disabled, either by a user or after an error if it has \
                     disable_on_error.";
                 let error = finding.subscription().and_then(|row| finding.node.last_error_of(row));
-                Diagnosis {
-                    fix: commands(
-                        Shell::Own,
-                        r#"psql -d {database} -c "ALTER SUBSCRIPTION {subscription} ENABLE""#,
-                    ),
+                Analysis {
+                    fix: self.fill_steps(finding, &[ENABLE], &self.values_of(finding)),
                     ..explained(CauseName::SubscriptionDisabled, text).quoting(error)
                 }
             }
@@ -278,7 +280,7 @@ impl<'a> Model<'a> {
                     "{publisher} has no publication {names} in the database that the subscription connects to. Create it there, \
                      or correct the name. Then refresh the subscription, so that it copies the tables."
                 );
-                Diagnosis {
+                Analysis {
                     inspect: commands(Shell::Upstream, r"psql -d {source_database} -c '\dRp'"),
                     ..explained(CauseName::PublicationMissing, text)
                 }
@@ -313,7 +315,7 @@ impl<'a> Model<'a> {
                 let text = "Its worker is running, but the lab can't read the catalogs at both ends. So it wouldn't \
                             notice a missing table, or a worker that is stuck. Write a row on the publisher, and see \
                             whether it arrives.";
-                Diagnosis {
+                Analysis {
                     evidence: vec![why.to_owned()],
                     ..explained(CauseName::CatalogsUnreadable, text)
                 }
@@ -322,11 +324,11 @@ impl<'a> Model<'a> {
     }
 
     /// Adds what the last inspection has shown of a subscription to the evidence.
-    pub(in crate::diagnosis) fn add_subscription_evidence(self, finding: &Finding, diagnosis: &mut Diagnosis) {
+    pub(in crate::diagnosis) fn add_subscription_evidence(self, finding: &Finding, analysis: &mut Analysis) {
         if let Some(row) = finding.subscription() {
             let mut others = finding.node.subscriptions().iter();
             if others.any(|other| other.name == row.name && other.database != row.database) {
-                diagnosis
+                analysis
                     .evidence
                     .push(format!("the affected subscription is in the database {}", row.database));
             }
@@ -337,22 +339,22 @@ impl<'a> Model<'a> {
         };
 
         if finding.symptom == Symptom::NotCopying {
-            diagnosis
+            analysis
                 .evidence
                 .push(format!("not copied yet: {}", readings.last.uncopied.describe()));
-            let show_tables = self.fill_commands(finding, &[(Shell::Own, SHOW_TABLES)], &self.values_of(finding));
-            diagnosis.inspect.extend(show_tables);
+            let show_tables = self.fill_commands(finding, &[show(Shell::Own, SHOW_TABLES)], &self.values_of(finding));
+            analysis.inspect.extend(show_tables);
         } else if matches!(finding.symptom, Symptom::NotApplying | Symptom::Behind)
             && let Some(bytes @ 1..) = readings.overdue_bytes()
         {
             let text = format!("received_lsn is at least {} behind the publisher", format_bytes(bytes));
-            diagnosis.evidence.push(text);
+            analysis.evidence.push(text);
         }
     }
 }
 
 /// Says what was observed of a subscription whose symptom nothing explains.
-pub(in crate::diagnosis) fn explain_unknown_cause(symptom: Symptom) -> Diagnosis {
+pub(in crate::diagnosis) fn explain_unknown_cause(symptom: Symptom) -> Analysis {
     let text = if symptom == Symptom::Behind {
         "Its worker applies one transaction after another, so a large one holds back all later ones. Without an index on the \
          replica identity, it reads the whole table for each updated or deleted row."

@@ -53,7 +53,7 @@ pub enum BracketKind {
     SplitBrain,
     Hole,
     Outage,
-    /// A moment: `verify` found nothing lost by this promotion.
+    /// A moment: this promotion is known to have lost nothing.
     NoLoss,
     /// A moment: a WAL timeline began.
     Fork,
@@ -148,7 +148,7 @@ impl IncidentLog {
             .map(row)
             .filter(|row| !row.bars.is_empty())
             .collect();
-        let brackets = self.brackets(&rows, incident, axis, &shown);
+        let brackets = self.brackets(&rows, axis, &shown);
 
         let has_ended = archive.period.is_none() && self.now >= axis.period().end;
         let unchanged_since = match incident {
@@ -323,13 +323,7 @@ impl IncidentLog {
         add_rest(pieces, from, to);
     }
 
-    fn brackets(
-        &self,
-        rows: &[LaneRow],
-        incident: Option<&Incident>,
-        axis: TimeAxis,
-        shown: &Range<Stamp>,
-    ) -> Vec<Bracket> {
+    fn brackets(&self, rows: &[LaneRow], axis: TimeAxis, shown: &Range<Stamp>) -> Vec<Bracket> {
         let mut all = Vec::new();
         let mut add = |kind, from: Stamp, to: Stamp, labels: &dyn Fn() -> Vec<String>| {
             if to >= shown.start && from < shown.end {
@@ -397,38 +391,12 @@ impl IncidentLog {
             }
         }
 
-        let promotion = primaries
-            .iter()
-            .rfind(|(_, bar)| matches!(bar.span.detail, SpanDetail::Fork { .. }));
-        if let Some(incident) = incident
-            && let Some((_, promoted)) = promotion
-            && self.is_verified_without_loss(incident, promoted.span.from)
-        {
-            let at = promoted.span.from;
-            let labels = || {
-                let has_other_loss = self.losses.iter().any(|loss| loss.period.from >= incident.run_start);
-                let longest = if has_other_loss {
-                    "RPO 0: nothing was lost this time"
-                } else {
-                    "RPO 0: no acknowledged write is lost"
-                };
-                [longest, "RPO 0: nothing lost", "RPO 0"].map(str::to_owned).to_vec()
-            };
-            add(BracketKind::NoLoss, at, at, &labels);
+        for point in &self.recovery_points {
+            add(point.bracket_kind(), point.at, point.at, &|| point.labels());
         }
 
         all.sort_by_key(|bracket| (bracket.kind, std::cmp::Reverse(bracket.columns.start)));
         all
-    }
-
-    /// Whether `verify` has run since a promotion, and misses no write that the promotion may have lost.
-    fn is_verified_without_loss(&self, incident: &Incident, promoted_at: Stamp) -> bool {
-        let is_verified = incident.verified_at.is_some_and(|verified| verified >= promoted_at);
-        let may_be_its_loss = |loss: &LossPeriod| {
-            let is_before_promotion = (incident.run_start..=promoted_at).contains(&loss.period.from);
-            is_before_promotion && loss.lost_at.is_none_or(|at| at >= promoted_at)
-        };
-        is_verified && !self.losses.iter().any(may_be_its_loss)
     }
 }
 

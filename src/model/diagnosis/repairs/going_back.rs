@@ -2,12 +2,13 @@
 //! fix.
 
 use super::Sides;
-use crate::cluster::command::{Command, HandoverCommand, PowerAction, ShellLine};
-use crate::cluster::log::known_errors::START_SERVER;
-use crate::cluster::log::known_errors::standby_fixes::{DUMP_RUNNING, REBUILD};
+use crate::cluster::command::{Command, HandoverCommand, PowerAction};
+use crate::cluster::log::known_errors::standby_fixes::REBUILD;
+use crate::cluster::log::known_errors::steps::ServerAction;
 use crate::cluster::symptom::Symptom;
-use crate::diagnosis::explanation::{OtherRepair, rejoin};
+use crate::diagnosis::analysis::rejoin;
 use crate::diagnosis::findings::{Cause, Finding};
+use crate::diagnosis::plan::{OtherPlan, Step};
 use crate::{Model, Node};
 
 impl Sides<'_> {
@@ -22,7 +23,7 @@ impl Sides<'_> {
     }
 }
 
-impl Model<'_> {
+impl<'a> Model<'a> {
     /// The lab commands that bring the challenger closer to being the primary, the best one first.
     pub(super) fn steps_back(self, sides: Sides) -> Vec<Command> {
         let Sides {
@@ -62,59 +63,57 @@ impl Model<'_> {
         failover.into_iter().chain([step]).collect()
     }
 
-    pub(super) fn repair_going_back(self, sides: Sides) -> OtherRepair {
+    pub(super) fn repair_going_back(self, sides: Sides<'a>) -> OtherPlan<'a> {
         let is_busy = self.primary_may_change() || self.active_commands().any(|command| command.facts().is_rejoin());
         let steps = if is_busy { Vec::new() } else { self.steps_back(sides) };
-        OtherRepair {
-            keeps: sides.challenger.name.clone(),
-            fix: self.shell_lines_back(sides),
-            lab_command: steps.into_iter().find_map(|step| self.valid_command_towards(step)),
+        OtherPlan {
+            keeps: sides.challenger,
+            steps: self.steps_back_by_hand(sides),
+            command: steps.into_iter().find_map(|step| self.valid_command_towards(step)),
         }
     }
 
-    /// The shell commands that replace a node's data with a copy of `source`.
-    pub(super) fn rebuild_lines(self, node: &Node, source: &Node) -> Vec<ShellLine> {
+    /// The steps that replace a node's data with a copy of `source`.
+    pub(super) fn rebuild_steps(self, node: &Node, source: &Node) -> Vec<Step> {
         let finding = Finding {
             peer: Some(&source.name),
             ..Finding::new(node, Symptom::SecondPrimary, Cause::OwnHistory)
         };
-        self.fill_commands(&finding, REBUILD, &self.values_of(&finding))
+        self.fill_steps(&finding, REBUILD, &self.values_of(&finding))
     }
 
-    fn shell_lines_back(self, sides: Sides) -> Vec<ShellLine> {
+    fn steps_back_by_hand(self, sides: Sides) -> Vec<Step> {
         let Sides {
             primary, challenger, ..
         } = sides;
         if sides.is_challenger_up_as_primary() {
-            let mut lines = self.rebuild_lines(primary, challenger);
-            if self.discard(primary, challenger).is_some() {
-                self.save_first(primary, &mut lines);
-            }
-            return lines;
+            let mut steps = self.rebuild_steps(primary, challenger);
+            self.add_dump(primary, self.discard(primary, challenger).as_ref(), &mut steps);
+            return steps;
         }
         if primary.is_frozen() || challenger.is_frozen() {
             return Vec::new();
         }
 
         let stop = if sides.would_hang_at_shutdown() {
-            "pg_ctl stop -m immediate"
+            ServerAction::StopImmediately
         } else {
-            "pg_ctl stop"
+            ServerAction::Stop
         };
         let steps = [
             (!primary.is_down(), primary, stop),
-            (challenger.is_down(), challenger, START_SERVER),
+            (challenger.is_down(), challenger, ServerAction::Start),
             // The restored primary's WAL may have reached it meanwhile, and then the promotion crashes.
             (
                 sides.is_after_restore && challenger.is_responding(),
                 challenger,
-                DUMP_RUNNING,
+                ServerAction::DumpRunningServer,
             ),
-            (challenger.is_standby(), challenger, "pg_ctl promote"),
+            (challenger.is_standby(), challenger, ServerAction::Promote),
         ];
         let needed = steps.into_iter().filter(|(is_needed, ..)| *is_needed);
         needed
-            .map(|(_, node, script)| ShellLine::new(&node.name, script))
+            .map(|(_, node, action)| Step::server(&node.name, action))
             .collect()
     }
 }

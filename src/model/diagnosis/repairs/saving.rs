@@ -1,13 +1,14 @@
-//! What a rewind or a rebuild discards, and how to save it first. The rows go into a dump, because a copy of the files
-//! may never start again.
+//! What a rewind or a rebuild discards, and when that is saved first. The rows go into a dump, because a copy of the
+//! files may never start again.
 
-use crate::cluster::command::{Command, PowerAction, ShellLine};
+use crate::cluster::command::action::Action;
 use crate::cluster::failover::transactions::TransactionCount;
-use crate::cluster::log::known_errors::Remedy;
-use crate::cluster::log::known_errors::standby_fixes::{DUMP_RUNNING, DUMP_STOPPED, STOP_SERVER};
-use crate::diagnosis::explanation::Diagnosis;
-use crate::diagnosis::findings::{Finding, Subject};
-use crate::{Model, ModelMut, Node, NodeName, Stamp};
+use crate::cluster::failover::wal_counts::WalRequest;
+use crate::cluster::log::known_errors::steps::ServerAction;
+use crate::cluster::work::dumps::ServerDump;
+use crate::cluster::work::other_writers::Authors;
+use crate::diagnosis::plan::Step;
+use crate::{Model, ModelMut, Node, NodeName};
 
 /// What only one server has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,14 +18,12 @@ pub enum Discard {
     Uncounted,
 }
 
-impl Discard {
-    /// The lab's clients only write throwaway rows, so the lab commands don't stop to save those.
-    fn is_worth_saving(&self) -> bool {
-        match self {
-            Self::Counted(count) => count.transactions > 0 || count.may_have_uncounted_rows(),
-            Self::Uncounted => true,
-        }
-    }
+/// Whether a lab command has to dump a server.
+enum Saving {
+    No,
+    Yes,
+    /// This WAL has to be read first.
+    IfRowsAreIn(WalRequest),
 }
 
 impl<'a> Model<'a> {
@@ -62,90 +61,105 @@ impl<'a> Model<'a> {
         }
     }
 
-    /// The primary to rebuild a finding's standby from, if that has transactions of its own. Whatever else is wrong with
-    /// it, starting or repointing it won't do, and could even drop those that it hasn't replayed.
-    pub(super) fn source_to_rebuild_from(self, finding: &Finding, diagnosis: &Diagnosis) -> Option<&'a Node> {
-        let node = finding.node;
-        let is_about_standby = finding.is_problem() && finding.subject == Subject::Node && node.is_standby();
-        let has_fix = diagnosis.remedy == Remedy::Rebuild && !diagnosis.fix.is_empty();
-        if !is_about_standby || has_fix || !(node.is_down() || node.is_responding()) || self.patroni.is_some() {
-            return None;
+    /// The lab's clients only write throwaway rows. A server that can't be counted at all, such as a separate cluster, is
+    /// saved if anybody else has had the chance to write.
+    fn is_worth_saving(self, discard: &Discard) -> bool {
+        match discard {
+            Discard::Counted(count) => count.may_have_users_rows(),
+            Discard::Uncounted => self.shared.other_writers.authors > Authors::Lab,
         }
-
-        let primary = self.group.primary_node().filter(|primary| primary.accepts_writes())?;
-        let own = self.transactions_only_on(node, primary)?;
-        (own.transactions > 0 && self.server_ahead_of_restored_primary().is_none()).then_some(primary)
     }
 
     /// Whether a server shows all its rows as it runs. One that a restored primary is streaming to must not be stopped
-    /// first, because it may never start again.
+    /// first, because it may never start again. Patroni would start a stopped one.
     fn can_dump_while_running(self, node: &Node) -> bool {
         let is_held_back = node.apply_delay_ms().is_some() || node.sample.as_ref().is_some_and(|s| s.replay_paused);
         let is_after_restore = self.server_ahead_of_restored_primary().is_some();
-        node.is_standby() && node.is_responding() && (is_after_restore || !is_held_back)
+        let shows_all = node.is_standby() && (is_after_restore || !is_held_back);
+        node.is_responding() && (shows_all || self.patroni.is_some())
     }
 
-    /// Puts the commands that save a node's rows before those that rebuild it. A failed dump of a running server leaves
-    /// that running, and the later commands then refuse to touch its data.
-    pub(super) fn save_first(self, node: &Node, lines: &mut Vec<ShellLine>) {
-        if lines.is_empty() {
+    /// Adds a dump to the steps that replace a node's data, if that discards rows of the user's.
+    pub(super) fn add_dump(self, node: &Node, discard: Option<&Discard>, steps: &mut Vec<Step>) {
+        if steps.is_empty() || !discard.is_some_and(|discard| self.is_worth_saving(discard)) {
             return;
         }
 
-        let scripts = if self.can_dump_while_running(node) {
-            vec![format!("{DUMP_RUNNING} && {STOP_SERVER}")]
-        } else if node.is_down() {
-            vec![DUMP_STOPPED.to_owned()]
-        } else {
-            vec![STOP_SERVER.to_owned(), DUMP_STOPPED.to_owned()]
-        };
-        lines.retain(|line| line.node != node.name || line.script != STOP_SERVER);
-        lines.splice(
-            ..0,
-            scripts.into_iter().map(|script| ShellLine::new(&node.name, script)),
-        );
-    }
-
-    fn save_command(self, node: &Node) -> Command {
+        let step = |action| Step::server(&node.name, action);
+        let first_own = steps.iter().position(|step| step.node == node.name).unwrap_or(0);
+        let keeps_old_data = |step: &Step| step.is(ServerAction::CopyData) || step.is(ServerAction::MoveData);
         if self.can_dump_while_running(node) {
-            ShellLine::new(&node.name, DUMP_RUNNING).into()
-        } else if node.is_down() {
-            ShellLine::new(&node.name, DUMP_STOPPED).into()
+            steps.insert(first_own, step(ServerAction::DumpRunningServer));
+        } else if let Some(kept) = steps.iter().position(keeps_old_data) {
+            steps.insert(kept + 1, step(ServerAction::DumpOldData));
         } else {
-            PowerAction::Stop.command_for(node.name.clone())
+            steps.splice(..0, [ServerAction::CopyData, ServerAction::DumpOldData].map(step));
         }
     }
 
-    /// The lab command that has to come before this node's rejoin, if there is one.
-    pub(in crate::diagnosis) fn saving_before_rejoin(self, node: &Node) -> Option<Command> {
-        // The only primary has nobody to rejoin.
-        self.primary_to_follow().filter(|source| source.name != node.name)?;
-        let is_worth_saving = self.discard_of_rejoin(&node.name)?.is_worth_saving();
-        let is_due = is_worth_saving && self.patroni.is_none() && !is_saved(node) && !self.has_saving_failed(node);
-        is_due.then(|| self.save_command(node))
+    /// Whether a command that replaces or removes this node's data would dump it, or may.
+    pub fn would_dump(self, name: &NodeName) -> bool {
+        match self.saving_of(name) {
+            Saving::No => false,
+            Saving::Yes => true,
+            Saving::IfRowsAreIn(_) => self.shared.other_writers.authors > Authors::Lab,
+        }
     }
 
-    pub(super) fn has_saving_failed(self, node: &Node) -> bool {
-        self.has_just_failed(&self.save_command(node))
+    fn saving_of(self, name: &NodeName) -> Saving {
+        let Some(node) = self.group.node(name) else {
+            return Saving::No;
+        };
+        // A restored copy only has rows of its own once it has been promoted.
+        let has_own_data = node.has_sampled_data() && node.sample.is_some() && (node.is_primary() || !node.is_restored);
+        // Patroni only discards rows by rewinding a node that isn't the leader.
+        let is_safe_with_patroni = self.patroni.as_ref().is_some_and(|patroni| {
+            patroni.keys.config.uses_pg_rewind == Some(false) || self.primary.as_ref() == Some(name)
+        });
+        if !has_own_data || is_safe_with_patroni {
+            return Saving::No;
+        }
+
+        let discard = self.discard_of_rejoin(name);
+        let is_worth_saving = discard.as_ref().is_some_and(|discard| self.is_worth_saving(discard));
+        if is_worth_saving && discard != Some(Discard::Uncounted) {
+            return Saving::Yes;
+        }
+
+        // The WAL is only read beyond the history of the lab's primary.
+        let source = self
+            .primary_to_follow()
+            .filter(|source| self.primary.as_ref() == Some(&source.name));
+        let is_outdated = discard == Some(Discard::Uncounted) || !self.wal_work([node], source).requests.is_empty();
+        match source.and_then(|source| self.request_for_whole_count(node, source)) {
+            Some(request) if is_outdated => Saving::IfRowsAreIn(request),
+            _ if is_worth_saving => Saving::Yes,
+            _ => Saving::No,
+        }
     }
 }
 
-/// Whether the lab command has dumped its rows since it last started, stopped or got more of them.
-pub(super) fn is_saved(node: &Node) -> bool {
-    node.saved_at >= Some(node.state_since) && node.saved_at >= node.own_rows_grew_at
-}
+impl ModelMut<'_> {
+    /// Makes an action that discards a node's data save the user's rows first, if there may be any.
+    pub(crate) fn after_dump_of(&mut self, name: &NodeName, action: Action) -> Action {
+        let view = self.view();
+        let is_live = view.node(name).is_some_and(|node| view.can_dump_while_running(node));
+        // Under Patroni, a server that is running mustn't be stopped.
+        let is_out_of_reach = view.patroni.is_some() && !is_live && !view.node(name).is_some_and(Node::is_down);
+        let saving = view.saving_of(name);
+        let request = self.shared.request_dump(name);
 
-/// The node whose rows this command saves, if it is one of the advice's dumps.
-pub fn node_saved_by(command: &Command) -> Option<NodeName> {
-    let line = command.shell_line()?;
-    [DUMP_RUNNING, DUMP_STOPPED]
-        .contains(&line.script.as_str())
-        .then_some(line.node)
-}
-
-/// Call this when a `shell` command has succeeded. A dump has the rows of the moment when it started.
-pub(crate) fn record_saving(model: &mut ModelMut, command: &Command, started_at: Stamp) {
-    if let Some(node) = node_saved_by(command).and_then(|name| model.node_mut(&name)) {
-        node.saved_at = Some(started_at);
+        let only_if_in = match saving {
+            Saving::No => return action,
+            _ if is_out_of_reach => return action,
+            Saving::Yes => None,
+            Saving::IfRowsAreIn(wal) => Some(wal),
+        };
+        let dump = ServerDump {
+            request,
+            is_live,
+            only_if_in,
+        };
+        Action::AfterDump(Box::new(dump), Box::new(action))
     }
 }

@@ -3,17 +3,43 @@
 //! it.
 
 use crate::cluster::nodes::sample::NodeState;
+use crate::cluster::nodes::watch::comparison::Comparison;
+use crate::cluster::primaries::row_checks::RowCheck;
 use crate::cluster::replication::status::LinkStatus;
-use crate::{Model, Node, NodeName};
+use crate::cluster::work::loss_status::{Doubt, Loss};
+use crate::{Lab, Model, Node, NodeName};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unsettled {
     Starting(NodeName),
     NotResponding(NodeName),
     NotStreaming(NodeName),
-    NotReceiving { subscriber: NodeName, publisher: NodeName },
+    NotReceiving {
+        subscriber: NodeName,
+        publisher: NodeName,
+    },
     RowsDiffer,
+    ComparingRows,
+    /// The primaries' rows may differ, and the lab can't tell.
+    RowsUnknown(Doubt),
     ClientsHeldUp,
+}
+
+impl Lab {
+    /// Whether the Rows panel shows different rows on the primaries of two groups.
+    pub(super) fn do_watched_primaries_differ(&self) -> bool {
+        let Some(watch) = &self.shared.watch else { return false };
+        if self.group_count() < 2 {
+            return false;
+        }
+
+        let comparison = Comparison::of(self, watch);
+        let mut cells = comparison
+            .rows
+            .iter()
+            .flat_map(|row| row.cells.iter().zip(&comparison.servers));
+        cells.any(|(cell, server)| cell.differs && server.node.accepts_writes())
+    }
 }
 
 impl Model<'_> {
@@ -38,7 +64,27 @@ impl Model<'_> {
         if is_row_marked || !self.shared.differences.is_empty() {
             return Some(Unsettled::RowsDiffer);
         }
+        if let Some(found) = self
+            .shared
+            .row_checks
+            .iter()
+            .find_map(|check| self.unsettled_pair(check))
+        {
+            return Some(found);
+        }
         self.clients_state().is_held_up().then_some(Unsettled::ClientsHeldUp)
+    }
+
+    fn unsettled_pair(self, check: &RowCheck) -> Option<Unsettled> {
+        match self.shared.loss_between(check.sides.each_ref())? {
+            Loss::Lost(_) => Some(Unsettled::RowsDiffer),
+            // A lesson may part them on purpose.
+            Loss::Unknown(Doubt::NotSubscribed) if self.shared.script.is_some() => None,
+            Loss::Unknown(doubt) => Some(Unsettled::RowsUnknown(doubt)),
+            // The first comparison has no cause for concern.
+            Loss::Counting => check.is_suspect.then_some(Unsettled::ComparingRows),
+            Loss::Nothing(_) => None,
+        }
     }
 
     fn unsettled_node(self, node: &Node) -> Option<Unsettled> {

@@ -4,7 +4,6 @@
 use replab_model::cluster::command::{
     Command, HandoverCommand, MemberCommand, NodeCommand, PatroniCommand, PowerAction,
 };
-use replab_model::diagnosis::repairs::saving::node_saved_by;
 use replab_model::{Model, Node, NodeName};
 
 use crate::input::keys::Key;
@@ -16,8 +15,6 @@ pub(crate) struct NextStep<'a> {
     pub verb: &'static str,
     /// The node to do it with; None for the whole group.
     pub node: Option<&'a NodeName>,
-    /// Whether it discards writes that only its node has.
-    pub discards: bool,
     /// Whether it repairs the cluster; else it is a suggestion for a healthy one.
     pub repairs: bool,
 }
@@ -26,7 +23,6 @@ const ASK_WHY: NextStep = NextStep {
     key: Key::Char('Y'),
     verb: "why",
     node: None,
-    discards: false,
     repairs: true,
 };
 
@@ -44,8 +40,6 @@ pub(crate) fn next_steps(model: Model<'_>) -> Vec<NextStep<'_>> {
     let mut steps: Vec<NextStep> = Vec::new();
     for (index, command) in advice.iter().enumerate() {
         match repair_step(model, command) {
-            // It would repeat the key for saving rows, which comes first.
-            Some(step) if step.discards && steps.iter().any(|earlier| earlier.key == ASK_WHY.key) => {}
             Some(step) if steps.iter().all(|earlier| earlier.key != step.key) => steps.push(step),
             // The other steps mustn't seem to come before this one.
             None if index == 0 => steps.push(ASK_WHY),
@@ -68,12 +62,15 @@ pub(crate) fn node_for_keys<'a>(model: Model<'a>, keys: &[Key]) -> Option<&'a No
     steps.find(|step| keys.contains(&step.key))?.node
 }
 
-/// None if the command has no key. The key line then offers `Y`, which shows the command.
-fn repair_step<'a>(model: Model<'a>, command: &Command) -> Option<NextStep<'a>> {
+/// The key that runs a repair in the sandbox.
+pub(crate) fn key_for(command: &Command) -> Option<Key> {
+    let (key, ..) = key_verb_and_node(command)?;
+    Some(Key::Char(key))
+}
+
+fn key_verb_and_node(command: &Command) -> Option<(char, &'static str, Option<&NodeName>)> {
     let (_, command) = command.split_group();
-    let saved = node_saved_by(command);
-    let (key, verb, name) = match command {
-        _ if saved.is_some() => ('Y', "how to save the rows on", saved.as_ref()),
+    Some(match command {
         Command::Handover(HandoverCommand::Failover { allow_loss: false }) => ('O', "failover", None),
         Command::Handover(HandoverCommand::Fence(node)) => ('k', "kill", Some(node)),
         Command::Patroni(PatroniCommand::SkipLease) => ('K', "skip the lease", None),
@@ -84,14 +81,17 @@ fn repair_step<'a>(model: Model<'a>, command: &Command) -> Option<NextStep<'a>> 
         Command::Member(MemberCommand::Rejoin { node, method: None }) => ('j', "rejoin", Some(node)),
         _ if *command == Command::HEAL => ('B', "heal all", None),
         _ => return None,
-    };
+    })
+}
 
+/// None if the command has no key. The key line then offers `Y`, which shows the command.
+fn repair_step<'a>(model: Model<'a>, command: &Command) -> Option<NextStep<'a>> {
+    let (key, verb, name) = key_verb_and_node(command)?;
     let node = name.and_then(|name| model.group.node(name));
     Some(NextStep {
         key: Key::Char(key),
         verb,
         node: node.map(|node| &node.name),
-        discards: key == 'j' && name.is_some_and(|name| model.discard_of_rejoin(name).is_some()),
         repairs: true,
     })
 }
@@ -109,7 +109,6 @@ fn lag_step(model: Model<'_>) -> Option<NextStep<'_>> {
         key: Key::Char('z'),
         verb: "lag",
         node: Some(&standby.name),
-        discards: false,
         repairs: false,
     })
 }

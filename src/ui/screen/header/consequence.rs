@@ -6,11 +6,12 @@ use replab_model::cluster::journal::{EntryKind, JournalEntry, Tone};
 use replab_model::cluster::primaries::conflict_row::{ConflictRow, RowState};
 use replab_model::cluster::replication::takeover::Takeover;
 use replab_model::cluster::symptom::Symptom;
+use replab_model::cluster::work::loss_status::{ChangeLoss, Doubt, Loss};
 use replab_model::cluster::work::stale_share::StaleShare;
 use replab_model::diagnosis::situation::{Situation, Trouble};
 use replab_model::lessons::script::Script;
 use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::vocabulary::text::joined;
+use replab_model::vocabulary::text::{capitalize, joined};
 use replab_model::{Model, NodeName};
 
 use super::headline::describe_trouble;
@@ -53,14 +54,14 @@ pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
             "{ahead} may have writes that it has lost. `why` shows the repairs."
         )),
         Situation::WritesFail => model.writer.failure.as_ref().map(|failure| failure.text.clone()),
-        Situation::LostWrites(failover, loss) => {
+        Situation::LostWrites(failover, work) => {
             let mut troubles = model.other_troubles();
             troubles.retain(|trouble| !trouble.is_warning());
-            return with_troubles(lost_writes::sentences(model, failover.as_ref(), *loss), &troubles);
+            return with_troubles(lost_writes::sentences(model, failover.as_ref(), work), &troubles);
         }
-        Situation::FailedOver(failover, _) => {
+        Situation::FailedOver(failover, loss) => {
             let troubles = model.other_troubles();
-            let news = describe_unlogged_tables(model).or_else(|| lost_writes::describe_earlier_loss(failover));
+            let news = describe_doubt(loss.as_ref()).or_else(|| lost_writes::describe_earlier_loss(failover));
             if news.is_some() || !troubles.is_empty() {
                 return with_troubles(Vec::from_iter(news), &troubles);
             }
@@ -94,8 +95,10 @@ pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
 fn sentences_in_lesson(situation: &Situation, script: &Script, model: Model) -> Vec<String> {
     let explanation = match situation {
         _ if script.disclosure().hides_diagnosis => None,
-        Situation::LostWrites(failover, loss) => return lost_writes::sentences(model, failover.as_ref(), *loss),
-        Situation::FailedOver(failover, _) => lost_writes::describe_earlier_loss(failover),
+        Situation::LostWrites(failover, work) => return lost_writes::sentences(model, failover.as_ref(), work),
+        Situation::FailedOver(failover, loss) => {
+            describe_doubt(loss.as_ref()).or_else(|| lost_writes::describe_earlier_loss(failover))
+        }
         Situation::NoPrimary(_) | Situation::Fault(_) => explain_finding(situation, model),
         _ => None,
     };
@@ -164,9 +167,7 @@ fn describe_conflict(row: &ConflictRow) -> [String; 2] {
             [format!("{short} Replication won't repair them."), short]
         }
         RowState::Diverged => [
-            format!(
-                "Replication continues, and no client gets an error, but row {key} stays different on {a} and {b}."
-            ),
+            format!("No client gets an error, but row {key} stays different on {a} and {b}."),
             format!("No client gets an error, but row {key} stays different."),
         ],
         RowState::Stopped => [
@@ -249,13 +250,16 @@ fn describe_way_out(model: Model) -> Option<String> {
     })
 }
 
-fn describe_unlogged_tables(model: Model) -> Option<String> {
-    let handover = model
-        .handovers
-        .last()
-        .filter(|handover| handover.new == model.primary)?;
-    let tables = &handover.unlogged_tables;
-    (!tables.is_empty()).then(|| format!("▲ These unlogged tables are empty now: {}", tables.join(", ")))
+/// Why the loss is unknown.
+fn describe_doubt(loss: Option<&ChangeLoss>) -> Option<String> {
+    let Loss::Unknown(doubt) = loss? else { return None };
+    let text = doubt.describe();
+    Some(match doubt {
+        Doubt::UnloggedTables(_) => format!("▲ {}", capitalize(&text)),
+        // It begins with the server's name.
+        Doubt::SecondPrimary(_) => with_full_stop(text),
+        _ => with_full_stop(capitalize(&text)),
+    })
 }
 
 /// The journal's explanation of a finding that is still there, without what the state line says.

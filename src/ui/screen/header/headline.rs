@@ -1,13 +1,12 @@
 //! The lab's situation in words: the state line, and the shorter sentence for large text.
 
 use ratatui::style::Style;
-use replab_model::cluster::failover::transactions::TransactionCount;
 use replab_model::cluster::network::links::LinkEnd;
 use replab_model::cluster::replication::sync_rule::CandidateState;
 use replab_model::cluster::symptom::Level;
-use replab_model::cluster::work::loss_estimate::LossEstimate;
+use replab_model::cluster::work::loss_status::{ChangeLoss, ClientLoss, Doubt, Loss};
 use replab_model::cluster::work::stale_share::StaleShare;
-use replab_model::diagnosis::situation::{Failover, Loss, Outcome, Severity, Situation, Trouble, Unsettled};
+use replab_model::diagnosis::situation::{Failover, Severity, Situation, Trouble, Unsettled};
 use replab_model::vocabulary::text::{capitalize, joined, singular_or_plural};
 use replab_model::{Fault, Model, Node, NodeName};
 
@@ -86,14 +85,12 @@ impl Headline {
                 let text = format!("{primary} has gone back in time");
                 Self::new("✖ OLD DATA:", [text.clone()], text)
             }
-            Situation::LostWrites(Some(failover), loss) => failed_over("✖", failover, *loss),
-            Situation::LostWrites(None, loss) => {
-                let verification = model.current_verification();
-                let transactions = verification.and_then(|verification| verification.lost_transactions.as_ref());
-                let [long, short] = describe_whole_loss(*loss, transactions).unwrap_or_default();
+            Situation::LostWrites(Some(failover), work) => failed_over("✖", failover, Some(&Loss::Lost(work.clone()))),
+            Situation::LostWrites(None, work) => {
+                let [long, short] = work.brief_forms();
                 Self::new("✖ LOST WRITES:", [long.clone(), short], capitalize(&long))
             }
-            Situation::FailedOver(failover, loss) => failed_over("◆", failover, *loss),
+            Situation::FailedOver(failover, loss) => failed_over("◆", failover, loss.as_ref()),
             Situation::ClientsMoved(host) => {
                 let down = describe_missing_primary(model, model.primary.as_ref());
                 let text = format!("{down}; its clients write to {host}");
@@ -223,17 +220,11 @@ fn why_standby_is_silent(model: Model, server: &NodeName, name: &str) -> Option<
     }
 }
 
-fn failed_over(glyph: &str, failover: &Failover, loss: Loss) -> Headline {
+fn failed_over(glyph: &str, failover: &Failover, loss: Option<&ChangeLoss>) -> Headline {
     let verb = if failover.is_switchover { "SWITCHED" } else { "FAILED" };
     let label = format!("{glyph} {verb} OVER to {}", failover.primary);
     let outage = failover.outage_us.map(metrics::format_micros);
-    let transactions = failover.transactions.as_deref();
-    let mut loss_forms = describe_whole_loss(loss, transactions);
-    if failover.has_earlier_loss()
-        && let Some(forms) = &mut loss_forms
-    {
-        *forms = describe_loss_this_time(loss, transactions, forms);
-    }
+    let loss_forms = loss.map(|loss| describe_loss(failover, loss));
 
     let texts = match (&outage, &loss_forms) {
         (Some(time), Some([long, short])) => vec![
@@ -248,105 +239,26 @@ fn failed_over(glyph: &str, failover: &Failover, loss: Loss) -> Headline {
     };
 
     let brief = match loss_forms {
-        Some([long, _]) if loss.is_loss() || transactions.is_some_and(|count| count.transactions > 0) => {
-            capitalize(&long)
-        }
+        Some([long, _]) if loss.is_some_and(Loss::is_lost) => capitalize(&long),
         _ => format!("{} over to {}", capitalize(&verb.to_lowercase()), failover.primary),
     };
     Headline::new(&label, texts, brief)
 }
 
-/// Keeps the result of a failover apart from an earlier loss. `forms` are those of [`describe_whole_loss`].
-fn describe_loss_this_time(loss: Loss, transactions: Option<&TransactionCount>, forms: &[String; 2]) -> [String; 2] {
+/// A long and a short form, which keep the result of a failover apart from an earlier loss.
+fn describe_loss(failover: &Failover, loss: &ChangeLoss) -> [String; 2] {
+    let forms = loss.brief_forms();
+    if !failover.has_earlier_loss() {
+        return forms;
+    }
+
     match loss {
-        Loss::Counted(0) if Outcome::of(loss, transactions) == Outcome::Lossless => [
-            "nothing was lost this time".to_owned(),
-            "none lost this time".to_owned(),
-        ],
-        Loss::CountedWithEarlier(_) => forms.clone(),
-        Loss::Counted(_) | Loss::Estimated(_) => forms.each_ref().map(|text| format!("{text} this time")),
+        Loss::Nothing(_) => ["nothing was lost this time", "none lost this time"].map(str::to_owned),
+        Loss::Lost(work) if !matches!(work.writes, ClientLoss::CountedWithEarlier(_)) => {
+            forms.map(|text| format!("{text} this time"))
+        }
+        Loss::Lost(_) | Loss::Counting | Loss::Unknown(_) => forms,
     }
-}
-
-/// The writes of the lab's clients and everyone else's transactions, in a long and a short form. It only says that
-/// nothing was lost once those have been counted.
-fn describe_whole_loss(loss: Loss, transactions: Option<&TransactionCount>) -> Option<[String; 2]> {
-    let Some(count) = transactions.filter(|count| count.may_have_transactions()) else {
-        return describe_loss(loss, Outcome::of(loss, transactions) == Outcome::Lossless);
-    };
-    if count.transactions == 0 {
-        let unknown = "other commits are unknown";
-        return Some(match describe_loss(loss, false) {
-            Some([long, short]) => [format!("{long}, but {unknown}"), format!("{short}, others unknown")],
-            None => [unknown.to_owned(), unknown.to_owned()],
-        });
-    }
-
-    let prefix = if count.is_exact { "" } else { "at least " };
-    let with_noun = |noun: &str| format!("{prefix}{}", metrics::plural(count.transactions as usize, noun));
-    Some(match lost_writes(loss) {
-        Some((about, writes @ 1..)) => [
-            format!(
-                "{about}{} and {} are lost",
-                metrics::plural(writes as usize, "acknowledged write"),
-                with_noun("other transaction")
-            ),
-            format!(
-                "{about}{}, {} lost",
-                metrics::plural(writes as usize, "write"),
-                with_noun("transaction")
-            ),
-        ],
-        _ => [
-            format!(
-                "{} {} lost",
-                with_noun("committed transaction"),
-                singular_or_plural(count.transactions, "is", "are")
-            ),
-            format!("{} lost", with_noun("transaction")),
-        ],
-    })
-}
-
-/// How many writes of the lab's clients are lost, with the word before that number.
-fn lost_writes(loss: Loss) -> Option<(&'static str, u64)> {
-    match loss {
-        Loss::Counted(writes) | Loss::CountedWithEarlier(writes) => Some(("", writes)),
-        Loss::Estimated(LossEstimate::About(writes)) => Some(("about ", writes)),
-        Loss::Estimated(LossEstimate::AtLeast(writes)) => Some(("at least ", writes)),
-        Loss::Estimated(LossEstimate::Nothing | LossEstimate::NothingIfSynchronous) => Some(("", 0)),
-        Loss::Estimated(LossEstimate::Wal(_) | LossEstimate::Unknown) => None,
-    }
-}
-
-/// The writes of the lab's clients, in a long and a short form; None if nothing is known. With `is_all`, nobody else's
-/// transaction is lost.
-fn describe_loss(loss: Loss, is_all: bool) -> Option<[String; 2]> {
-    let (prefix, writes) = lost_writes(loss)?;
-    if writes == 0 {
-        let probably = if prefix.is_empty() { "" } else { "probably " };
-        return Some(if is_all {
-            [format!("{probably}nothing was lost"), format!("{probably}nothing lost")]
-        } else {
-            [
-                format!("the clients {probably}lost no write"),
-                format!("{probably}no write lost"),
-            ]
-        });
-    }
-
-    let are = singular_or_plural(writes, "is", "are");
-    let long = metrics::plural(writes as usize, "acknowledged write");
-    let short = metrics::plural(writes as usize, "write");
-    let when = if matches!(loss, Loss::CountedWithEarlier(_)) {
-        ", now or earlier"
-    } else {
-        ""
-    };
-    Some([
-        format!("{prefix}{long} {are} lost{when}"),
-        format!("{prefix}{short} lost{when}"),
-    ])
 }
 
 /// Names as many troubles as fit, and counts the others.
@@ -391,6 +303,9 @@ fn describe_unsettled(what: &Unsettled) -> String {
             format!("{subscriber}'s subscription to {publisher} isn't ready")
         }
         Unsettled::RowsDiffer => "the primaries' rows differ".to_owned(),
+        Unsettled::ComparingRows => "the lab is comparing the primaries' rows".to_owned(),
+        Unsettled::RowsUnknown(Doubt::CannotCompare(why)) => format!("the primaries' rows can't be compared: {why}"),
+        Unsettled::RowsUnknown(_) => "the primaries' rows may differ".to_owned(),
         Unsettled::ClientsHeldUp => "the clients aren't writing".to_owned(),
     }
 }

@@ -2,28 +2,23 @@
 
 use replab_model::cluster::failover::transactions::describe_tables;
 use replab_model::cluster::work::ledger::{WriteIds, count, ids_intersection, ids_union};
+use replab_model::cluster::work::loss_status::{ClientLoss, LostWork};
 use replab_model::cluster::work::verdict::{Verdict, Verification};
-use replab_model::diagnosis::situation::{Failover, Loss};
+use replab_model::diagnosis::situation::Failover;
 use replab_model::vocabulary::text::{capitalize, joined, singular_or_plural};
 use replab_model::{Model, NodeName};
 
 use crate::text::metrics;
 
 /// The sentence in several forms, the longest first. With a `failover`, the loss is its own.
-pub(super) fn sentences(model: Model, failover: Option<&Failover>, loss: Loss) -> Vec<String> {
+pub(super) fn sentences(model: Model, failover: Option<&Failover>, work: &LostWork) -> Vec<String> {
     let earlier = failover.and_then(describe_earlier_loss);
     let with_earlier = |text: String| match &earlier {
         Some(earlier) => vec![format!("{text} {earlier}").trim_start().to_owned(), earlier.clone()],
         None => vec![text],
     };
 
-    let transactions = match failover {
-        Some(failover) => failover.transactions.as_deref(),
-        None => model
-            .current_verification()
-            .and_then(|last| last.lost_transactions.as_ref()),
-    };
-    if let Some(count) = transactions.filter(|count| count.transactions > 0) {
+    if let Some(count) = work.found_transactions() {
         let rows = metrics::plural(count.rows() as usize, "changed row");
         let mut forms = with_earlier(format!("{}. V lists them.", describe_tables(&count.tables)));
         forms.truncate(1);
@@ -31,12 +26,12 @@ pub(super) fn sentences(model: Model, failover: Option<&Failover>, loss: Loss) -
         return forms;
     }
 
-    let verification = match (loss, model.current_verification()) {
-        (Loss::Estimated(_), _) => {
+    let verification = match (work.writes, model.current_verification()) {
+        (ClientLoss::Estimated(_), _) => {
             return with_earlier("This is an estimate, until the writes are counted.".to_owned());
         }
-        (Loss::Counted(_) | Loss::CountedWithEarlier(_), Some(verification)) => verification,
-        (Loss::Counted(_) | Loss::CountedWithEarlier(_), None) => return Vec::from_iter(earlier),
+        (ClientLoss::Counted(_) | ClientLoss::CountedWithEarlier(_), Some(verification)) => verification,
+        (ClientLoss::Counted(_) | ClientLoss::CountedWithEarlier(_), None) => return Vec::from_iter(earlier),
     };
 
     let counted = failover

@@ -5,7 +5,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::text::{Line, Span};
-use replab_model::{Model, Node, NodeName};
+use replab_model::{Model, NodeName};
 
 use crate::input::bindings::binding_for;
 use crate::input::bindings::next_steps::{NextStep, next_steps};
@@ -96,11 +96,11 @@ fn suggestions(model: Model, view: &View) -> Vec<Vec<Wording>> {
     let has_urgent_repair = repairs.first().is_some_and(|step| URGENT_KEYS.contains(&step.key));
     let verify_position = all.len() + usize::from(has_urgent_repair);
     all.extend(repairs.iter().map(|step| step_wordings(step, model, view)));
-    if should_verify(model) {
+    if model.should_verify() {
         all.insert(verify_position, vec![wording('v', "verify")]);
     }
 
-    let explains_already = steps.iter().any(|step| step.key == WHY || step.discards);
+    let explains_already = steps.iter().any(|step| step.key == WHY);
     let further_keys = [
         ('c', model.has_blocked_commits()),
         ('Y', !model.troubles().is_empty() && !explains_already),
@@ -131,39 +131,22 @@ fn node_acted_on_instead<'a>(step: &NextStep, model: Model<'a>, view: &View) -> 
 /// explains every repair, so it stands in for one that doesn't fit.
 fn step_wordings(step: &NextStep, model: Model, view: &View) -> Vec<Wording> {
     let NextStep { key, verb, .. } = *step;
-    let cost = if step.discards { ", losing writes" } else { "" };
     let selected = node_acted_on_instead(step, model, view);
     let whole = match (step.node, selected) {
         (None, _) => wording(key, verb),
-        (Some(node), Some(_)) if step.repairs => wording("↑↓", format!("select {node} to {verb}{cost}")),
-        (Some(node), selected) => wording(key, format!("{verb} {}{cost}", selected.unwrap_or(node))),
+        (Some(node), Some(_)) if step.repairs => wording("↑↓", format!("select {node} to {verb}")),
+        (Some(node), selected) => wording(key, format!("{verb} {}", selected.unwrap_or(node))),
     };
 
-    let mut wordings = Vec::new();
-    if step.discards {
-        wordings.push([whole.clone(), wording(WHY, "how to save them")].concat());
-    }
-    wordings.push(whole);
+    let mut wordings = vec![whole];
     if let Some(node) = step.node
         && selected.is_some()
         && step.repairs
-        && !step.discards
     {
         wordings.push(wording(format!("↑↓ {node}, {key}"), verb));
     }
     if step.repairs {
-        let is_about_rows = step.discards || (key == WHY && step.node.is_some());
-        wordings.push(wording(
-            WHY,
-            if is_about_rows { "rows at risk" } else { "how to repair" },
-        ));
+        wordings.push(wording(WHY, "how to repair"));
     }
     wordings
-}
-
-/// Whether the primary has changed since the lost writes were last counted, and `verify` could count them now.
-fn should_verify(model: Model) -> bool {
-    let is_uncounted = !model.primary_changes.is_empty() && model.current_verification().is_none();
-    let can_count = !model.is_changing_primary() && model.primary_node().is_some_and(Node::is_responding);
-    is_uncounted && can_count
 }

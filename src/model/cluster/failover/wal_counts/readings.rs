@@ -110,6 +110,11 @@ impl Model<'_> {
         work
     }
 
+    /// The request for all of a server's WAL that the primary lacks; None if there is none, or nobody to name its tables.
+    pub(crate) fn request_for_whole_count(self, node: &Node, catalog_node: &Node) -> Option<WalRequest> {
+        self.request(node, Some(catalog_node), |_| true)
+    }
+
     /// The `pg_waldump` commands for the WAL on this server that the primary lacks.
     fn waldump_steps(self, node: &Node) -> Vec<ExactStep> {
         if self.primary.as_ref() == Some(&node.name) || self.shared.disclosure().hides_causes {
@@ -170,15 +175,6 @@ pub(crate) fn on_reading(model: &mut ModelMut, name: &NodeName, reading: WalRead
             count.wal.count.unlogged_tables.clear();
         }
 
-        let earlier = model.stored_count(&node, timeline, range.from);
-        let has_grown = earlier.is_some_and(|earlier| count.wal.count.transactions > earlier.wal.count.transactions);
-        let now = model.shared.now;
-        if has_grown
-            && reading.was_server_up
-            && let Some(node) = model.node_mut(name)
-        {
-            node.own_rows_grew_at = Some(now);
-        }
         store(&mut model.wal_counts.counts, &node, count);
     }
     report_count(model, &node);

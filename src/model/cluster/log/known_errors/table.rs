@@ -8,8 +8,10 @@
 //! Add a row to this table, and a case that provokes it to `tests/postgres/causes/known_errors.rs`. The test types the
 //! row's commands, which must repair the node, and then compares the contents of every table.
 
-use super::Shell::{self, Own, OwnStandbys, Primary, Upstream, UpstreamsStandbys};
 use super::standby_fixes::{REBUILD, REPLACE_CLUSTER, REPOINT, USE_OWN_SLOT};
+use super::steps::ServerAction::{Reload, Restart, Start};
+use super::steps::Shell::{self, Own, OwnStandbys, Primary, Upstream, UpstreamsStandbys};
+use super::steps::{Line, run, server, show};
 use super::{KnownError, LabFix, Remedy};
 use crate::cluster::cause_name::CauseName;
 use crate::cluster::log::logged_errors::Activity;
@@ -52,55 +54,60 @@ const APPLY: KnownError = KnownError {
     ..STREAMING
 };
 
-pub(crate) const START_SERVER: &str = "pg_ctl start";
-pub(crate) const RESTART_SERVER: &str = "pg_ctl restart";
-const START: (Shell, &str) = (Own, START_SERVER);
-const TURN_ON_HOT_STANDBY: (Shell, &str) = (Own, "echo 'hot_standby = on' >> $PGDATA/postgresql.auto.conf");
+const START: Line = server(Own, Start);
+const TURN_ON_HOT_STANDBY: Line = run(
+    Own,
+    "let it accept connections",
+    "echo 'hot_standby = on' >> $PGDATA/postgresql.auto.conf",
+);
 
 const FOLLOW: Option<LabFix> = Some(LabFix::Follow);
 
 const REJOIN: Option<LabFix> = Some(LabFix::Rejoin);
 
 /// Removing a target is no fix: recovery would then replay whatever the target was meant to avoid.
-const SHOW_TARGETS: &[(Shell, &str)] = &[(Own, "grep -Hn ^recovery_target $PGDATA/postgresql*.conf")];
+const SHOW_TARGETS: &[Line] = &[show(Own, "grep -Hn ^recovery_target $PGDATA/postgresql*.conf")];
 
-const STAY_ON_TIMELINE: &[(Shell, &str)] = &[
-    (
+const STAY_ON_TIMELINE: &[Line] = &[
+    run(
         Own,
+        "stay on its own timeline",
         r#"echo "recovery_target_timeline = 'current'" >> $PGDATA/postgresql.auto.conf"#,
     ),
     START,
 ];
 
-const COMMENT_OUT_LINE: &[(Shell, &str)] = &[(Own, "sed -i.bak '{line}s/^/#/' {file}"), START];
+const COMMENT_OUT_LINE: &[Line] = &[run(Own, "disable the line", "sed -i.bak '{line}s/^/#/' {file}"), START];
 
-const SET_ARCHIVE_COMMAND: &[(Shell, &str)] = &[(
+const SET_ARCHIVE_COMMAND: &[Line] = &[run(
     Own,
+    "archive into $ARCHIVE",
     r#"psql -c "ALTER SYSTEM SET archive_command = 'test -f $ARCHIVE/%f || cp %p $ARCHIVE/%f; cmp %p $ARCHIVE/%f'" -c "SELECT pg_reload_conf()""#,
 )];
 
 /// A subscription's first copy reads the table with the rights of the role that it logs in with.
-const GRANT_SELECT: (Shell, &str) = (
+const GRANT_SELECT: Line = run(
     Shell::UpstreamIfUserKnown,
+    "let the subscription read the table",
     r#"psql -d {source_database} -c "SET LOCAL synchronous_commit = local; GRANT SELECT ON {table} TO {user}""#,
 );
 
-const SHOW_LOGICAL_SLOTS: &[(Shell, &str)] = &[(
+const SHOW_LOGICAL_SLOTS: &[Line] = &[show(
     Upstream,
     r#"psql -c "SELECT pg_is_in_recovery()" -c "SELECT slot_name, database, wal_status, confirmed_flush_lsn FROM pg_replication_slots""#,
 )];
 
-const SHOW_BOTH_TABLES: &[(Shell, &str)] = &[
-    (Upstream, r"psql -d {source_database} -c '\d+ {table}'"),
-    (Own, r"psql -d {database} -c '\d+ {table}'"),
+const SHOW_BOTH_TABLES: &[Line] = &[
+    show(Upstream, r"psql -d {source_database} -c '\d+ {table}'"),
+    show(Own, r"psql -d {database} -c '\d+ {table}'"),
 ];
 
-const SHOW_CONFLICTS: &[(Shell, &str)] = &[(
+const SHOW_CONFLICTS: &[Line] = &[show(
     Own,
     r#"psql -c "SHOW hot_standby_feedback" -c "SHOW max_standby_streaming_delay" -c "SELECT * FROM pg_stat_database_conflicts""#,
 )];
 
-const SHOW_RESTORE_COMMAND: (Shell, &str) = (Own, "postgres -C restore_command; ls $ARCHIVE | tail");
+const SHOW_RESTORE_COMMAND: Line = show(Own, "postgres -C restore_command; ls $ARCHIVE | tail");
 
 /// Replaces the row of this name if the timeline comes from the archive, and the node's source isn't on it.
 pub(crate) const ABANDONED_TIMELINE: KnownError = KnownError {
@@ -125,7 +132,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             pg_rewind and pg_basebackup copy their source's settings, and write a primary_conninfo only \
             with -R. Set primary_conninfo, check primary_slot_name, and reload.",
         remedy: Remedy::Inspect,
-        commands: &[(Own, "grep -cH ^primary_conninfo $PGDATA/postgresql*.conf; postgres -C primary_slot_name")],
+        commands: &[show(Own, "grep -cH ^primary_conninfo $PGDATA/postgresql*.conf; postgres -C primary_slot_name")],
         ..STREAMING
     },
     KnownError {
@@ -136,8 +143,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             gets the same error.",
         remedy: Remedy::ChangeHba,
         commands: &[
-            (Upstream, "echo 'host replication {user} {host}/32 scram-sha-256' >> $PGDATA/pg_hba.conf"),
-            (Upstream, "pg_ctl reload"),
+            run(Upstream, "allow {user} to replicate", "echo 'host replication {user} {host}/32 scram-sha-256' >> $PGDATA/pg_hba.conf"),
+            server(Upstream, Reload),
         ],
         for_base_backup: Some("add a `host replication` line for its role to that server's pg_hba.conf, and \
             reload. In the database column, `all` doesn't include replication."),
@@ -150,8 +157,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             disables every such line for replication, so if one is meant for other hosts, narrow it instead.",
         remedy: Remedy::ChangeHba,
         commands: &[
-            (Upstream, "sed -i.bak '/replication.*reject/s/^/#/' $PGDATA/pg_hba.conf"),
-            (Upstream, "pg_ctl reload"),
+            run(Upstream, "disable the reject lines", "sed -i.bak '/replication.*reject/s/^/#/' $PGDATA/pg_hba.conf"),
+            server(Upstream, Reload),
         ],
         for_base_backup: Some("remove the `reject` line that matches first in that server's pg_hba.conf, \
             and reload."),
@@ -164,7 +171,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             from {file}. If the role's password was changed, put the new one into that file, on every standby. \
             Otherwise correct the file on {node}.",
         remedy: Remedy::Inspect,
-        commands: &[(Own, "cut -d: -f1-4 {file}")],
+        commands: &[show(Own, "cut -d: -f1-4 {file}")],
         ..STREAMING
     },
     KnownError {
@@ -186,7 +193,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             such as `*:*:*:USER:PASSWORD`, and is ignored unless its mode is 0600. The fix corrects that mode, and \
             connects as replab_repl.",
         remedy: Remedy::Repoint,
-        commands: &[(Own, "chmod 600 ~/.pgpass"), REPOINT[0]],
+        commands: &[run(Own, "make libpq accept the file", "chmod 600 ~/.pgpass"), REPOINT[0]],
         inspect: Some("ls -lA ~ | grep -E 'pgpass|passfile' || echo no password file"),
         lab_command: FOLLOW,
         ..STREAMING
@@ -198,14 +205,14 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             that it asks for. In a cascade the upstream is a standby, so it is never writable. Remove that option, or \
             list a server that matches it.",
         remedy: Remedy::Inspect,
-        commands: &[(Own, r#"psql -Atc "SHOW primary_conninfo" | grep -oE "target_session_attrs[ =']*[a-z-]+""#)],
+        commands: &[show(Own, r#"psql -Atc "SHOW primary_conninfo" | grep -oE "target_session_attrs[ =']*[a-z-]+""#)],
         ..STREAMING
     },
     KnownError {
         name: CauseName::NoReplicationAttribute,
         patterns: &["replication role to start walsender", "permission denied to start WAL sender"],
         explanation: "The role that {node} logs in with doesn't have the REPLICATION attribute.",
-        commands: &[(Primary, r#"psql -c "SET LOCAL synchronous_commit = local; ALTER ROLE {user} REPLICATION""#)],
+        commands: &[run(Primary, "allow the role to replicate", r#"psql -c "SET LOCAL synchronous_commit = local; ALTER ROLE {user} REPLICATION""#)],
         for_base_backup: Some("its role needs the REPLICATION attribute. Run `ALTER ROLE name REPLICATION` \
             on the primary, or choose another role with -U."),
         ..STREAMING
@@ -214,7 +221,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         name: CauseName::NoLoginAttribute,
         patterns: &[r#"role "{user}" is not permitted to log in"#],
         explanation: "The role {user} doesn't have the LOGIN attribute. CREATE USER sets it, but CREATE ROLE doesn't.",
-        commands: &[(Primary, r#"psql -c "SET LOCAL synchronous_commit = local; ALTER ROLE {user} LOGIN""#)],
+        commands: &[run(Primary, "allow the role to log in", r#"psql -c "SET LOCAL synchronous_commit = local; ALTER ROLE {user} LOGIN""#)],
         for_base_backup: Some("its role needs the LOGIN attribute. Run `ALTER ROLE name LOGIN` on the primary."),
         ..STREAMING
     },
@@ -226,10 +233,10 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             stops replaying.",
         remedy: Remedy::ChangeSetting,
         commands: &[
-            (UpstreamsStandbys, "echo 'max_wal_senders = {more_senders}' >> $PGDATA/postgresql.auto.conf"),
-            (UpstreamsStandbys, RESTART_SERVER),
-            (Upstream, r#"psql -c "ALTER SYSTEM SET max_wal_senders = {more_senders}""#),
-            (Upstream, RESTART_SERVER),
+            run(UpstreamsStandbys, "raise the limit on the standby first", "echo 'max_wal_senders = {more_senders}' >> $PGDATA/postgresql.auto.conf"),
+            server(UpstreamsStandbys, Restart),
+            run(Upstream, "raise the limit", r#"psql -c "ALTER SYSTEM SET max_wal_senders = {more_senders}""#),
+            server(Upstream, Restart),
         ],
         for_base_backup: Some("it needs two free WAL senders. Raise max_wal_senders, on the standbys first, \
             and restart."),
@@ -301,10 +308,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         explanation: "{upstream} has invalidated the slot {slot}, because it was unused for longer than \
             idle_replication_slot_timeout. With a new slot, {node} can continue, unless {upstream} has removed its WAL \
             in the meantime.",
-        commands: &[(
-            Upstream,
-            r#"psql -c "SELECT pg_drop_replication_slot('{slot}')" -c "SELECT pg_create_physical_replication_slot('{slot}', true)""#,
-        )],
+        commands: &[run(Upstream, "replace the slot", r#"psql -c "SELECT pg_drop_replication_slot('{slot}')" -c "SELECT pg_create_physical_replication_slot('{slot}', true)""#)],
         ..STREAMING
     },
     KnownError {
@@ -377,7 +381,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["DETAIL: {setting} = {_} is a lower setting than on the primary server, where its value was {value}."],
         explanation: "A standby's {setting} must be at least as high as its primary's. Raise it on the standbys first.",
         remedy: Remedy::ChangeSetting,
-        commands: &[(Own, "echo '{setting} = {value}' >> $PGDATA/postgresql.auto.conf"), START],
+        commands: &[run(Own, "match the primary", "echo '{setting} = {value}' >> $PGDATA/postgresql.auto.conf"), START],
         lab_command: Some(LabFix::Raise),
         ..RUNNING
     },
@@ -419,7 +423,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             segment from a server that still has it. If you remove the file instead, recovery ends before it, and all \
             later writes are missing.",
         remedy: Remedy::Inspect,
-        commands: &[(Own, "ls -l $ARCHIVE/{file}*; postgres -C restore_command")],
+        commands: &[show(Own, "ls -l $ARCHIVE/{file}*; postgres -C restore_command")],
         ..RUNNING
     },
     KnownError {
@@ -447,7 +451,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         explanation: "{node} has reached its recovery target. With recovery_target_action = shutdown, it shuts down \
             there every time it starts. With `pause` and hot_standby, it stays at the target and can be read.",
         remedy: Remedy::ChangeSetting,
-        commands: &[(Own, r#"echo "recovery_target_action = 'pause'" >> $PGDATA/postgresql.auto.conf"#), TURN_ON_HOT_STANDBY, START],
+        commands: &[run(Own, "stay up at the target", r#"echo "recovery_target_action = 'pause'" >> $PGDATA/postgresql.auto.conf"#), TURN_ON_HOT_STANDBY, START],
         ..RUNNING
     },
     KnownError {
@@ -456,7 +460,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         explanation: "recovery_target_timeline is {timeline}, but neither pg_wal nor the archive has that timeline's \
             history file.",
         remedy: Remedy::ChangeSetting,
-        commands: &[(Own, r#"echo "recovery_target_timeline = 'latest'" >> $PGDATA/postgresql.auto.conf"#), START],
+        commands: &[run(Own, "follow the newest timeline", r#"echo "recovery_target_timeline = 'latest'" >> $PGDATA/postgresql.auto.conf"#), START],
         ..RUNNING
     },
     KnownError {
@@ -465,7 +469,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         explanation: "recovery.signal asks for a restore from an archive, which needs a restore_command and ends in a promotion. For a standby, \
             the file is standby.signal.",
         remedy: Remedy::Inspect,
-        commands: &[(Own, "ls $PGDATA/*.signal")],
+        commands: &[show(Own, "ls $PGDATA/*.signal")],
         in_a_restore: Some(&KnownError {
             name: CauseName::RestoreCommandMissing,
             explanation: "recovery.signal asks for a restore from an archive, which needs a restore_command and ends \
@@ -473,7 +477,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
                 turns off the copy's archiving and subscriptions, which would interfere with the primary's.",
             remedy: Remedy::ChangeSetting,
             commands: &[
-                (Own, r#"printf '%s\n' "restore_command = 'cp $ARCHIVE/%f %p'" 'archive_mode = off' 'max_logical_replication_workers = 0' >> $PGDATA/postgresql.auto.conf"#),
+                run(Own, "fetch WAL from the archive", r#"echo "restore_command = 'cp $ARCHIVE/%f %p'" >> $PGDATA/postgresql.auto.conf"#),
+                run(Own, "keep the copy out of the archive", "echo 'archive_mode = off' >> $PGDATA/postgresql.auto.conf"),
+                run(Own, "keep its subscriptions off", "echo 'max_logical_replication_workers = 0' >> $PGDATA/postgresql.auto.conf"),
                 START,
             ],
             ..RUNNING
@@ -497,7 +503,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             especially any recovery target, and leave out standby_mode. Then delete recovery.conf, and create \
             recovery.signal for a restore, or standby.signal for a standby.",
         remedy: Remedy::Inspect,
-        commands: &[(Own, "grep -v conninfo $PGDATA/recovery.conf")],
+        commands: &[show(Own, "grep -v conninfo $PGDATA/recovery.conf")],
         ..RUNNING
     },
     KnownError {
@@ -512,7 +518,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
                 with the archive's path and file names. If no archive has the segment, you need another backup, taken with its WAL. \
                 Removing backup_label or running pg_resetwal would start {node} with damaged data.",
             remedy: Remedy::Inspect,
-            commands: &[(Own, "grep -s 'START WAL' $PGDATA/backup_label; ls $PGDATA"), SHOW_RESTORE_COMMAND],
+            commands: &[show(Own, "grep -s 'START WAL' $PGDATA/backup_label; ls $PGDATA"), SHOW_RESTORE_COMMAND],
             ..RUNNING
         }),
         remedy: Remedy::Rebuild,
@@ -566,7 +572,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["> 0) requires", "WAL archival cannot be enabled when", r#"" exists, but "#],
         explanation: "wal_level on {node} is too low for its WAL senders, for archiving or for one of its slots.",
         remedy: Remedy::ChangeSetting,
-        commands: &[(Own, "echo 'wal_level = logical' >> $PGDATA/postgresql.auto.conf"), START],
+        commands: &[run(Own, "raise the level", "echo 'wal_level = logical' >> $PGDATA/postgresql.auto.conf"), START],
         ..RUNNING
     },
     KnownError {
@@ -575,7 +581,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &[r#"could not access file """#],
         explanation: "ALTER SYSTEM SET shared_preload_libraries = '' writes a list with one empty name. RESET would have emptied the list.",
         remedy: Remedy::ChangeSetting,
-        commands: &[(Own, "sed -i.bak '/^shared_preload_libraries/d' $PGDATA/postgresql.auto.conf"), START],
+        commands: &[run(Own, "remove the empty name", "sed -i.bak '/^shared_preload_libraries/d' $PGDATA/postgresql.auto.conf"), START],
         ..RUNNING
     },
     KnownError {
@@ -593,7 +599,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["has invalid permissions"],
         explanation: "Other users have access to {node}'s data directory. PostgreSQL accepts only the modes 0700 and \
             0750.",
-        commands: &[(Own, "chmod 700 $PGDATA"), START],
+        commands: &[run(Own, "make it private", "chmod 700 $PGDATA"), START],
         ..RUNNING
     },
     KnownError {
@@ -602,7 +608,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         explanation: "Another program is listening on {node}'s port, most likely another PostgreSQL server. Find it \
             and stop it.",
         remedy: Remedy::Inspect,
-        commands: &[(Own, r#"psql -h localhost -d postgres -c "SHOW data_directory""#)],
+        commands: &[show(Own, r#"psql -h localhost -d postgres -c "SHOW data_directory""#)],
         ..RUNNING
     },
     KnownError {
@@ -610,7 +616,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &[r#"lock file "postmaster.pid" is empty"#, "bogus data in lock file"],
         explanation: "postmaster.pid is empty or damaged, which can happen when the machine crashes. Remove it only if \
             no server is running in that directory.",
-        commands: &[(Own, "rm $PGDATA/postmaster.pid"), START],
+        commands: &[run(Own, "remove the damaged lock file", "rm $PGDATA/postmaster.pid"), START],
         ..RUNNING
     },
     KnownError {
@@ -627,7 +633,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         explanation: "{node}'s data directory and its binaries are from different major versions. A standby must run \
             the same major version as its primary.",
         remedy: Remedy::Inspect,
-        commands: &[(Own, "cat $PGDATA/PG_VERSION; postgres --version")],
+        commands: &[show(Own, "cat $PGDATA/PG_VERSION; postgres --version")],
         ..RUNNING
     },
 
@@ -637,7 +643,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["the database system is not accepting connections"],
         explanation: "With hot_standby = off, a standby replays WAL but accepts no connections.",
         remedy: Remedy::ChangeSetting,
-        commands: &[TURN_ON_HOT_STANDBY, (Own, RESTART_SERVER)],
+        commands: &[TURN_ON_HOT_STANDBY, server(Own, Restart)],
         ..SERVING
     },
     KnownError {
@@ -647,7 +653,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         explanation: "{node} will accept connections once recovery has reached a consistent state. It either has a lot \
             of WAL to replay or is waiting for WAL. A restore_command that hangs logs nothing, and has no timeout.",
         remedy: Remedy::Inspect,
-        commands: &[(Own, "postgres -C restore_command; pg_controldata | grep -E 'state|REDO location|recovery ending location'")],
+        commands: &[show(Own, "postgres -C restore_command; pg_controldata | grep -E 'state|REDO location|recovery ending location'")],
         ..SERVING
     },
     KnownError {
@@ -656,8 +662,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         explanation: "No line in {node}'s pg_hba.conf allows the lab or its clients to connect. The fix admits every \
             role with a password, from any address.",
         remedy: Remedy::ChangeHba,
-        commands: &[(Own, "echo 'local all all scram-sha-256' >> $PGDATA/pg_hba.conf"),
-            (Own, "echo 'host all all all scram-sha-256' >> $PGDATA/pg_hba.conf"), (Own, "pg_ctl reload")],
+        commands: &[run(Own, "admit local clients", "echo 'local all all scram-sha-256' >> $PGDATA/pg_hba.conf"),
+            run(Own, "admit remote clients", "echo 'host all all all scram-sha-256' >> $PGDATA/pg_hba.conf"), server(Own, Reload)],
         ..SERVING
     },
     KnownError {
@@ -666,7 +672,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         explanation: "A `reject` line in {node}'s pg_hba.conf matches first, so later lines are ignored. The fix disables \
             every such line that isn't for replication, so if one is meant for other clients, narrow it instead.",
         remedy: Remedy::ChangeHba,
-        commands: &[(Own, "sed -i.bak -e '/^[a-z]*[[:space:]]*replication/b' -e '/reject/s/^/#/' $PGDATA/pg_hba.conf"), (Own, "pg_ctl reload")],
+        commands: &[run(Own, "disable the reject lines", "sed -i.bak -e '/^[a-z]*[[:space:]]*replication/b' -e '/reject/s/^/#/' $PGDATA/pg_hba.conf"), server(Own, Reload)],
         ..SERVING
     },
     KnownError {
@@ -677,7 +683,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             later lines are ignored. The fix disables every line with such a method, except those for postgres, so if one \
             is meant for other clients, narrow it instead.",
         remedy: Remedy::ChangeHba,
-        commands: &[(Own, "sed -E -i.bak -e '/[[:space:]]postgres[[:space:]]+peer/b' -e '/[[:space:]](peer|ident|ldap|pam|radius|gss|oauth)([[:space:]]|$)/s/^/#/' $PGDATA/pg_hba.conf"), (Own, "pg_ctl reload")],
+        commands: &[run(Own, "disable the lines with other methods", "sed -E -i.bak -e '/[[:space:]]postgres[[:space:]]+peer/b' -e '/[[:space:]](peer|ident|ldap|pam|radius|gss|oauth)([[:space:]]|$)/s/^/#/' $PGDATA/pg_hba.conf"), server(Own, Reload)],
         ..SERVING
     },
     KnownError {
@@ -687,7 +693,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             is running. Replacing {node}'s data discards any rows that only it has, so check what is left first. A standby \
             then needs a new copy, and a primary needs a failover.",
         remedy: Remedy::Inspect,
-        commands: &[(Own, "ls -A $PGDATA")],
+        commands: &[show(Own, "ls -A $PGDATA")],
         lab_command: REJOIN,
         ..SERVING
     },
@@ -699,9 +705,9 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             away from this server, leave it on.",
         remedy: Remedy::ChangeSetting,
         commands: &[
-            (Own, r#"psql -c "ALTER SYSTEM SET default_transaction_read_only = off" -c "SELECT pg_reload_conf()""#),
-            (Own, r#"psql -d postgres -c "ALTER DATABASE lab RESET default_transaction_read_only" -c "ALTER ROLE replab_writer RESET default_transaction_read_only""#),
-            (Own, r#"psql -c "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'replab_writer'""#),
+            run(Own, "allow writes on the server", r#"psql -c "ALTER SYSTEM SET default_transaction_read_only = off" -c "SELECT pg_reload_conf()""#),
+            run(Own, "allow them for the database and the role", r#"psql -d postgres -c "ALTER DATABASE lab RESET default_transaction_read_only" -c "ALTER ROLE replab_writer RESET default_transaction_read_only""#),
+            run(Own, "make the clients reconnect", r#"psql -c "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'replab_writer'""#),
         ],
         ..SERVING
     },
@@ -710,7 +716,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &[r#"relation "replab.writes" does not exist"#],
         explanation: "The table that the lab's clients write to was dropped or renamed. Standbys replay that too.",
         remedy: Remedy::Inspect,
-        commands: &[(Own, r"psql -c '\dt *.write*'")],
+        commands: &[show(Own, r"psql -c '\dt *.write*'")],
         lab_command: Some(LabFix::Reset),
         ..SERVING
     },
@@ -766,7 +772,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         patterns: &["logical decoding {_}requires {_}wal_level", "replication slots can only be used if {_}wal_level"],
         explanation: "{node}'s wal_level is too low for the slot that a client asked for. A subscriber needs \
             `logical`, and that setting takes effect only after a restart.",
-        commands: &[(Own, r#"psql -c "SELECT setting, pending_restart FROM pg_settings WHERE name = 'wal_level'""#)],
+        commands: &[show(Own, r#"psql -c "SELECT setting, pending_restart FROM pg_settings WHERE name = 'wal_level'""#)],
         ..QUERYING
     },
     KnownError {
@@ -776,7 +782,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
         explanation: "A client's row has a key that already exists, and {node} has received rows by logical \
             replication, which doesn't advance sequences. If the key comes from a sequence, compare its last_value \
             with the highest key, and raise it with setval().",
-        commands: &[(Own, r#"psql -c "SELECT schemaname, sequencename, last_value FROM pg_sequences""#)],
+        commands: &[show(Own, r#"psql -c "SELECT schemaname, sequencename, last_value FROM pg_sequences""#)],
         ..QUERYING
     },
 
@@ -800,7 +806,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             writable. If the archive has a different file with that name, a second cluster is archiving into the same \
             directory.",
         remedy: Remedy::Inspect,
-        commands: &[(Own, r#"psql -c "SHOW archive_command" -c "SELECT last_failed_wal, last_failed_time FROM pg_stat_archiver""#)],
+        commands: &[show(Own, r#"psql -c "SHOW archive_command" -c "SELECT last_failed_wal, last_failed_time FROM pg_stat_archiver""#)],
         ..ARCHIVING
     },
     KnownError {
@@ -834,8 +840,8 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             DDL.",
         commands: &[
             GRANT_SELECT,
-            (Own, "pg_dump -h ${SOURCE}_HOST -p ${SOURCE}_PORT -s -O -t {table} {source_database} | psql -d {database}"),
-            (Own, r#"psql -d {database} -c "ALTER SUBSCRIPTION {subscription} REFRESH PUBLICATION""#),
+            run(Own, "copy the table's definition", "pg_dump -h ${SOURCE}_HOST -p ${SOURCE}_PORT -s -O -t {table} {source_database} | psql -d {database}"),
+            run(Own, "add the table to the subscription", r#"psql -d {database} -c "ALTER SUBSCRIPTION {subscription} REFRESH PUBLICATION""#),
         ],
         ..APPLY
     },
@@ -854,7 +860,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             then. So creating it afterwards doesn't help. Make sure that it exists in the right database. Then drop the subscription and \
             create it again. It copies all rows again, so save any that only {node} has, and empty its tables there.",
         remedy: Remedy::Inspect,
-        commands: &[(Upstream, r"psql -d {source_database} -c '\dRp'")],
+        commands: &[show(Upstream, r"psql -d {source_database} -c '\dRp'")],
         ..APPLY
     },
     KnownError {
@@ -878,7 +884,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             has, empty its tables, and subscribe again for a new copy. ALTER SUBSCRIPTION … SKIP is quicker, but \
             loses that whole transaction on {node}.",
         remedy: Remedy::Inspect,
-        commands: &[(Upstream, r"psql -d {source_database} -c '\d {table}'")],
+        commands: &[show(Upstream, r"psql -d {source_database} -c '\d {table}'")],
         ..APPLY
     },
     KnownError {
@@ -906,7 +912,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             delete, and DELETE the rows of that table. The copy then starts again. If the table is empty, look for a \
             unique index on it that {upstream} doesn't have.",
         remedy: Remedy::Inspect,
-        commands: &[(Own, r#"psql -d {database} -c "SELECT srrelid::regclass, srsubstate FROM pg_subscription_rel WHERE srsubstate <> 'r'""#)],
+        commands: &[show(Own, r#"psql -d {database} -c "SELECT srrelid::regclass, srsubstate FROM pg_subscription_rel WHERE srsubstate <> 'r'""#)],
         ..APPLY
     },
     KnownError {
@@ -917,7 +923,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             SUBSCRIPTION … SKIP, with the LSN from the CONTEXT line, instead discards all changes in that transaction \
             on {node}.",
         remedy: Remedy::Inspect,
-        commands: &[(Own, r#"psql -d {database} -x -c "SELECT * FROM pg_stat_subscription_stats""#)],
+        commands: &[show(Own, r#"psql -d {database} -x -c "SELECT * FROM pg_stat_subscription_stats""#)],
         ..APPLY
     },
     KnownError {
@@ -948,7 +954,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             subscription's workers have an empty search_path. So if that object exists, qualify it with its schema, or \
             use ALTER FUNCTION … SET search_path.",
         remedy: Remedy::Inspect,
-        commands: &[(Own, r#"psql -d {database} -c "SELECT tgrelid::regclass, tgfoid::regproc FROM pg_trigger WHERE tgenabled IN ('A', 'R')""#)],
+        commands: &[show(Own, r#"psql -d {database} -c "SELECT tgrelid::regclass, tgfoid::regproc FROM pg_trigger WHERE tgenabled IN ('A', 'R')""#)],
         ..APPLY
     },
     KnownError {
@@ -959,10 +965,10 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             lower max_worker_processes stops replaying.",
         remedy: Remedy::ChangeSetting,
         commands: &[
-            (OwnStandbys, "echo 'max_worker_processes = {more_workers}' >> $PGDATA/postgresql.auto.conf"),
-            (OwnStandbys, RESTART_SERVER),
-            (Own, r#"psql -c "ALTER SYSTEM SET max_worker_processes = {more_workers}" -c "ALTER SYSTEM SET max_logical_replication_workers = 40""#),
-            (Own, RESTART_SERVER),
+            run(OwnStandbys, "raise the limit on the standby first", "echo 'max_worker_processes = {more_workers}' >> $PGDATA/postgresql.auto.conf"),
+            server(OwnStandbys, Restart),
+            run(Own, "raise the limits", r#"psql -c "ALTER SYSTEM SET max_worker_processes = {more_workers}" -c "ALTER SYSTEM SET max_logical_replication_workers = 40""#),
+            server(Own, Restart),
         ],
         ..APPLY
     },
@@ -987,7 +993,7 @@ pub const KNOWN_ERRORS: &[KnownError] = &[
             CONNECTION changes its address and its password. In pg_hba.conf it needs a line for its database, like any \
             client, and not for `replication`.",
         remedy: Remedy::Inspect,
-        commands: &[(Upstream, r#"psql -c "SELECT type, database, user_name, address, auth_method FROM pg_hba_file_rules""#)],
+        commands: &[show(Upstream, r#"psql -c "SELECT type, database, user_name, address, auth_method FROM pg_hba_file_rules""#)],
         ..APPLY
     },
 ];

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::nodes::watch::{RowSet, Watch};
+use crate::cluster::work::loss_status::Loss;
 use crate::{Lab, Node, Stamp};
 
 type Values<'a> = &'a [Option<String>];
@@ -55,6 +56,8 @@ pub struct Cell<'a> {
     pub presence: Presence<'a>,
     /// Whether it differs from the primary's. Without a single live primary: from any other server's.
     pub differs: bool,
+    /// Whether its server has failed as the primary, and no other server of the group has got this version.
+    pub has_died: bool,
     /// The values that it had before, the newest first.
     pub earlier: Vec<Values<'a>>,
 }
@@ -72,6 +75,11 @@ impl ComparedRow<'_> {
     /// Whether two servers are known to disagree about it.
     pub fn differs(&self) -> bool {
         self.cells.iter().any(|cell| cell.differs)
+    }
+
+    /// Whether a version of it has died with a primary.
+    pub fn has_died(&self) -> bool {
+        self.cells.iter().any(|cell| cell.has_died)
     }
 
     /// Whether no server has it any more.
@@ -143,6 +151,18 @@ impl<'a> Comparison<'a> {
         } else {
             None
         };
+        let failed = failed_primaries(lab, &servers, matching);
+        let at_promotion: Vec<_> = servers
+            .iter()
+            .filter_map(|server| {
+                Some((
+                    server.group,
+                    watch.servers.get(&server.node.name)?.at_promotion.as_ref()?,
+                ))
+            })
+            .map(|(group, result)| (group, split_rows(result, matching)))
+            .collect();
+
         let compare = |identity: Identity<'a>| {
             let mut cells: Vec<Cell> = servers
                 .iter()
@@ -150,6 +170,12 @@ impl<'a> Comparison<'a> {
                 .map(|(server, results)| cell_of(server, results, identity))
                 .collect();
             mark_differences(&mut cells, &servers, primary);
+            for &dead in &failed {
+                let of_group = at_promotion.iter().filter(|(group, _)| *group == servers[dead].group);
+                let mut taken_over = of_group.map(|(_, rows)| presence_in(rows, identity));
+                let was_taken_over = taken_over.any(|presence| presence == cells[dead].presence);
+                cells[dead].has_died = !was_taken_over && is_only_on(dead, &cells, &servers);
+            }
             ComparedRow {
                 key: if matching == Matching::Key { identity.0 } else { &[] },
                 cells,
@@ -170,6 +196,46 @@ impl<'a> Comparison<'a> {
             .filter_map(|server| server.results.first())
             .any(|result| result.is_truncated)
     }
+}
+
+/// The indexes of the primaries that have failed, unless the failover is known to have lost nothing. A single value,
+/// such as a count, changes between any two readings, so it only counts after a known loss.
+fn failed_primaries(lab: &Lab, servers: &[Server], matching: Matching) -> Vec<usize> {
+    let may_have_own_rows = |server: &Server| {
+        let model = lab.group_at(server.group);
+        match model
+            .change_that_abandoned(server.node)
+            .map(|change| model.loss_of(change))
+        {
+            Some(Loss::Nothing(_)) => false,
+            Some(Loss::Lost(_)) => true,
+            Some(Loss::Counting | Loss::Unknown(_)) | None => matching != Matching::OnlyRow,
+        }
+    };
+    let has_failed = |server: &Server| server.node.is_primary() && server.node.is_down() && !server.results.is_empty();
+    (0..servers.len())
+        .filter(|at| has_failed(&servers[*at]) && may_have_own_rows(&servers[*at]))
+        .collect()
+}
+
+/// Whether the group has live servers, and none of them is known to have had this server's version of a row.
+fn is_only_on(owner: usize, cells: &[Cell], servers: &[Server]) -> bool {
+    let own = cells[owner].presence;
+    let lacks_it = |cell: &Cell| {
+        let had_it = cell.earlier.iter().any(|values| Presence::Present(values) == own);
+        cell.presence != Presence::Unknown && cell.presence != own && !had_it
+    };
+    let mut survivors = cells
+        .iter()
+        .zip(servers)
+        .filter(|(_, server)| server.group == servers[owner].group && server.is_live())
+        .peekable();
+    own != Presence::Unknown && survivors.peek().is_some() && survivors.all(|(cell, _)| lacks_it(cell))
+}
+
+fn presence_in<'a>(rows: &[(Identity<'a>, Values<'a>)], identity: Identity<'a>) -> Presence<'a> {
+    let row = rows.iter().find(|row| row.0 == identity);
+    row.map_or(Presence::Absent, |row| Presence::Present(row.1))
 }
 
 /// The index of the only server that accepts writes, if its result is live.
@@ -234,6 +300,7 @@ fn cell_of<'a>(server: &Server, results: &[Vec<(Identity<'a>, Values<'a>)>], ide
     Cell {
         presence,
         differs: false,
+        has_died: false,
         earlier: versions.into_iter().skip(1).flatten().collect(),
     }
 }

@@ -2,7 +2,7 @@
 
 use replab_model::cluster::replication::wal_extent::WalExtent;
 use replab_model::cluster::work::ledger;
-use replab_model::diagnosis::situation::Outcome;
+use replab_model::cluster::work::loss_status::Loss;
 use replab_model::vocabulary::terms::SyncState;
 use replab_model::{Model, Node, NodeName};
 
@@ -76,11 +76,12 @@ impl ServerMarks {
             && node.upstream.as_ref() == model.write_target_name();
 
         let stranded = stranded_writes(node, model);
-        let outcome = model.outcome_for(node);
+        let change = model.change_that_abandoned(node);
+        let loss = change.and_then(|change| model.disclosed_loss_of(change));
         // An old primary's last sample may be from before the writes that it has lost.
         let may_have_them =
             extent.is_some_and(|extent| extent.bytes_beyond_fork() > 0 || (extent.fork.is_some() && node.is_primary()));
-        let is_lossy = may_have_them && outcome == Some(Outcome::Lossy);
+        let is_lossy = may_have_them && loss.as_ref().is_some_and(Loss::is_lost);
 
         Self {
             name: node.name.clone(),
@@ -92,7 +93,7 @@ impl ServerMarks {
                 (Some(extent), Some(stranded)) if extent.fork.is_some() => stranded,
                 (Some(extent), _) => match extent.bytes_beyond_fork() {
                     0 => note_on_lag(tree, branch),
-                    bytes if outcome == Some(Outcome::Lossless) => BarNote::Unacknowledged(bytes),
+                    bytes if loss.as_ref().is_some_and(Loss::is_nothing) => BarNote::Unacknowledged(bytes),
                     bytes => BarNote::Diverged(bytes),
                 },
             },

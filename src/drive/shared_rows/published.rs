@@ -1,0 +1,76 @@
+//! Compares the published tables of two groups: all of them for a plain `diff`, and the user's for the lab's own checks.
+
+use std::sync::Arc;
+
+use replab_model::cluster::messages::{Msg, OpOutput};
+use replab_model::cluster::nodes::topology::GroupName;
+use replab_model::cluster::primaries::row_checks::CheckProgress;
+use replab_model::cluster::primaries::shared_rows::{ALL_TABLES, DiffResult, ITEMS, ReplicationPair};
+use replab_pg::sql::shared_rows;
+
+use super::tables::Catalogs;
+use super::{compare_item_copies, diff, peer_servers_of, read_conflict_counters};
+use crate::{ActionResult, Context, Operation, Result, boxed};
+
+/// The lab's own table comes first, because that comparison also works while a subscription has stopped.
+pub(crate) async fn diff_all(op: &Operation, pair: &ReplicationPair) -> ActionResult {
+    for node in &pair.nodes {
+        op.steps.record_sql(node, shared_rows::ALL);
+    }
+    let items = diff_items(&op.lab, pair).await?;
+    if items.drained != [true; 2] {
+        return Ok(OpOutput::Diffed(items));
+    }
+
+    let all = diff::diff_tables(&op.with_hidden_steps(), &pair.nodes, ALL_TABLES).await?;
+    Ok(OpOutput::Diffed(with_writers_of_items(all, items)))
+}
+
+/// Answers `Effect::CheckRows`.
+pub async fn check_rows_in_background(lab: Arc<Context>, sides: [GroupName; 2], pair: ReplicationPair) {
+    let report = |progress| lab.send_to_model(Msg::RowsChecked(sides.clone(), progress));
+    let check = async {
+        report(CheckProgress::Started).await;
+        report(boxed(|| check_rows(&lab, &pair)).await).await;
+    };
+    lab.shutdown.run_until_cancelled(check).await;
+}
+
+async fn check_rows(lab: &Arc<Context>, pair: &ReplicationPair) -> CheckProgress {
+    let mut unreplicated = Vec::new();
+    let result: Result<DiffResult> = async {
+        let catalogs = Catalogs::read(lab, &pair.nodes).await?;
+        unreplicated = catalogs.unreplicated_tables();
+
+        let found = diff::diff_selected(
+            &Operation::unreported(lab),
+            &pair.nodes,
+            &catalogs.select_users_tables()?,
+        )
+        .await?;
+        if !found.other_tables.iter().any(|row| row.table == ITEMS) {
+            return Ok(found);
+        }
+        Ok(with_writers_of_items(found, diff_items(lab, pair).await?))
+    }
+    .await;
+
+    CheckProgress::Finished {
+        result: result.map(Box::new).map_err(|why| why.to_string()),
+        unreplicated,
+    }
+}
+
+async fn diff_items(lab: &Context, pair: &ReplicationPair) -> Result<DiffResult> {
+    let before = read_conflict_counters(&peer_servers_of(lab, pair)?).await?;
+    compare_item_copies(lab, pair, &before).await
+}
+
+/// For the lab's own table, it is also known who wrote each version.
+fn with_writers_of_items(mut all: DiffResult, items: DiffResult) -> DiffResult {
+    if all.differing > 0 && !items.differences.is_empty() {
+        all.other_tables.retain(|row| row.table != ITEMS);
+        all.differences = items.differences;
+    }
+    all
+}
