@@ -265,6 +265,10 @@ impl LabSession {
     /// A task's test waits for the learner's commands, and is repeated after them. A sandbox's predictions allow for writes
     /// from any open shell.
     fn report_shell_activity(&mut self, at: Stamp) {
+        if self.context.shell_activity.take_skipped_flush() {
+            self.record_and_apply_message(at, Msg::ShellSkipsFlush);
+        }
+
         let activity = &self.context.shell_activity;
         let has_changed = activity.take_change();
         let Some(script) = self
@@ -452,11 +456,17 @@ impl LabSession {
             Effect::ListUnloggedTables(node) => {
                 tokio::spawn(replab_drive::list_emptied_tables(Arc::clone(&self.context), node));
             }
-            Effect::CheckRows(sides, pair) => {
+            Effect::CheckRows {
+                sides,
+                pair,
+                includes_clients_rows,
+            } => {
+                let context = Arc::clone(&self.context);
                 tokio::spawn(replab_drive::check_rows_in_background(
-                    Arc::clone(&self.context),
+                    context,
                     sides,
                     pair,
+                    includes_clients_rows,
                 ));
             }
             Effect::Query(run, query) => {

@@ -43,7 +43,14 @@ pub(crate) async fn save_server(op: &Operation, dump: &ServerDump) -> Result<()>
     op.steps.record_note(format!("{node}: pg_dumpall saves its rows"));
     let result = dump_server(lab, dump).await;
     lab.show_node_activity(node, "").await;
-    report(op, &dump.request, result).await
+    report(op, &dump.request, result).await?;
+
+    // After so many files have come and gone, fuse-overlayfs may take a file for a directory until it is mounted again.
+    // Stopping ends the container that the dump has kept running.
+    if !dump.is_live && lab.patroni().is_none() {
+        lab.runtime.stop(node, rejoin::STOP_TIMEOUT).await?;
+    }
+    Ok(())
 }
 
 /// Appends statements that restore some rows to the operation's dump.

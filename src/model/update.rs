@@ -93,6 +93,10 @@ fn dispatch(lab: &mut Lab, msg: Msg, submitted: &mut Option<Submitted>) -> Vec<E
         }
         Msg::Psql(connection, event) => psql::on_event(lab, connection, event),
         Msg::ShellTyping => playing::on_shell_typing(lab),
+        Msg::ShellSkipsFlush => {
+            lab.shared.other_writers.has_shell_skipped_flush = true;
+            Vec::new()
+        }
         Msg::ShellActivity(busy_shell) => {
             lab.shared.other_writers.has_open_shell = busy_shell.is_some();
             lab.shared.record_other_writer();
@@ -368,6 +372,7 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
         | Msg::ShellOpened
         | Msg::ShellActivity(_)
         | Msg::ShellTyping
+        | Msg::ShellSkipsFlush
         | Msg::Tested(..)
         | Msg::Of(..) => Vec::new(),
     }

@@ -134,8 +134,6 @@ pub const DUMP_SERVER: &str = "pg_dumpall --no-role-passwords --no-subscriptions
 /// The copy has a configuration of its own, because the server's may be broken: it neither listens on TCP, nor archives,
 /// nor subscribes. Without `standby.signal`, it replays all of its WAL. Links are followed, so that it never writes to the
 /// server's tablespaces or WAL. From PostgreSQL 18 on, replication origins have their own limit.
-///
-/// Its empty directories stay, because fuse-overlayfs may take a new file for a directory that was deleted.
 pub fn dump_copy_script(has_origin_limit: bool) -> String {
     let origins = if has_origin_limit {
         "max_active_replication_origins = 100"
@@ -145,7 +143,7 @@ pub fn dump_copy_script(has_origin_limit: bool) -> String {
     format!(
         r#"server=
 copy=$(mktemp -d "$HOME/.dump.XXXXXX") && sockets=$(mktemp -d) || exit
-trap '[ -z "$server" ] || {{ kill -QUIT $server; wait; }} 2>/dev/null; find "$copy" ! -type d -delete; rm -rf "$sockets"' EXIT
+trap '[ -z "$server" ] || {{ kill -QUIT $server; wait; }} 2>/dev/null; rm -rf "$copy" "$sockets"' EXIT
 trap 'exit 1' HUP INT TERM PIPE
 cp -RL "$PGDATA/." "$copy" && chmod 700 "$copy" && cd "$copy" || exit
 rm -f ./*.signal recovery.conf postmaster.pid postgresql.auto.conf

@@ -40,6 +40,7 @@ on_both_runtimes! {
     standby_failover_and_rewind_by_hand [as_processes: Extended, in_docker_18: Extended];
     subscription_by_hand_goes_through_the_link [as_processes: Extended, in_docker_18: Extended];
     clean_removes_servers_started_by_hand [as_processes: Extended, in_docker_18: Extended];
+    a_commit_that_skips_the_flush_makes_the_loss_unknown [as_processes: Extended, in_docker_18: Nightly];
     commands_in_the_manual_work [as_processes: Extended, in_docker_18: Extended];
 }
 
@@ -160,6 +161,30 @@ fn server_started_by_hand_obeys_the_lab(env: &TestEnv) {
 
     lab.terminate(Signal::TERM);
     env.assert_gone(&BTreeSet::from([lab.lab.clone()]));
+}
+
+fn a_commit_that_skips_the_flush_makes_the_loss_unknown(env: &TestEnv) {
+    let _lab = BackgroundLab::start(env, &["--standbys", "1"]);
+    for command in ["pause", "heartbeat off", "set wal_writer_delay 10s"] {
+        order(env, command);
+    }
+    sh(env, "p", "psql -c 'CREATE TABLE t (n int)'");
+    until_answer(env, "s1", "SELECT count(*) FROM t", "0");
+    sh(
+        env,
+        "p",
+        "psql -c 'SET synchronous_commit = off' -c 'INSERT INTO t VALUES (1)'",
+    );
+    order(env, "kill p");
+    order(env, "failover");
+
+    let state = || {
+        let status = env.replab(&["status", "--json"]).output().unwrap();
+        let status: serde_json::Value = serde_json::from_slice(&status.stdout).unwrap();
+        status["losses"][0]["state"].as_str().unwrap().to_owned()
+    };
+    until("the count", || state() != "counting");
+    assert_ne!(state(), "nothing");
 }
 
 fn lock_files_with_a_reused_process_id_do_not_block_a_start(env: &TestEnv) {

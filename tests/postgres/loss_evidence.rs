@@ -462,3 +462,28 @@ async fn a_primary_that_has_left_is_not_green_and_its_rows_are_compared_when_it_
     harness.until_lab("the difference", is_found).await;
     harness.close().await;
 }
+
+#[lab_test(extended, multi_thread)]
+async fn the_clients_writes_during_a_leave_are_found_after_the_join() {
+    let Some(mut harness) = two_primaries().await else {
+        return;
+    };
+    harness.command("leave b").await;
+    let before = harness.model().ledger.counts().acked;
+    harness
+        .until_true("writes", |model| model.ledger.counts().acked > before + 10)
+        .await;
+    harness.command("join a b").await;
+
+    let is_found = |lab: &Lab| {
+        assert_ne!(lab.situation(0).1, Situation::Ok);
+        lab.first_group().advice().pop()
+    };
+    let advice = harness.until_lab("the difference", is_found).await.to_string();
+    assert!(advice.ends_with("replab.writes"), "{advice}");
+    harness.command(&advice).await;
+    harness
+        .until_lab("green", |lab| (lab.situation(0).1 == Situation::Ok).then_some(()))
+        .await;
+    harness.close().await;
+}

@@ -274,7 +274,7 @@ cases! {
 
     clients_role_opts_out: "41" "" 1,
         ["sync any 1 (s1, s2)", "p$ psql -c 'ALTER ROLE replab_writer SET synchronous_commit = off'"]
-            => Refused(CommitUnprotected, "off"),
+            => Explained("synchronous_commit"),
         ["p$ psql -c 'ALTER ROLE replab_writer RESET ALL'", "sync first 1 (*)"] => Accepted;
     limit_is_raised_on_the_command_line [in_docker_18: Extended]: "42" "" 1,
         ["s1$ pg_ctl restart -o '-c max_connections=300'", "s2$ pg_ctl start -o '-c max_connections=300'"]
@@ -284,9 +284,9 @@ cases! {
         ["p$ psql -c \"SELECT pg_replication_slot_advance('reports', pg_current_wal_lsn())\" -c CHECKPOINT -c CHECKPOINT"]
             => Untested;
     other_sessions_skip_the_slow_standby: "52" "" 1,
-        ["sync first 1 (s2)", "set synchronous_commit local on p"] => Refused(CommitUnprotected, "local");
+        ["sync first 1 (s2)", "set synchronous_commit local on p"] => Explained("synchronous_commit");
     quorum_does_not_wait_for_a_disk: "52" "" 2,
-        ["sync any 1 (s1, s2)", "set synchronous_commit remote_write on p"] => Refused(CommitUnprotected, "remote_write");
+        ["sync any 1 (s1, s2)", "set synchronous_commit remote_write on p"] => Explained("synchronous_commit");
     network_is_repaired_against_the_task: "49" "" 1,
         ["heal"] => Forbidden;
     old_primary_does_not_replay: "49" "" 1,

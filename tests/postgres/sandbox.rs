@@ -419,7 +419,8 @@ async fn former_primary_that_has_run_again_puts_the_subscriptions_in_doubt() {
         harness.command(command).await;
     }
     harness.command("shell a1 pg_ctl promote").await;
-    harness.until_lab("doubt", |lab| is_in_doubt(lab).then_some(())).await;
+    let is_reconnected = |lab: &Lab| (is_in_doubt(lab) && lab.shared.ops.is_empty()).then_some(());
+    harness.until_lab("doubt", is_reconnected).await;
     harness.command("diff a b all").await;
     harness
         .until_lab("no doubt", |lab| (!is_in_doubt(lab)).then_some(()))
@@ -444,14 +445,14 @@ async fn rows_that_will_never_arrive_are_reported_until_the_copies_agree() {
     let differences = walk.differences().await;
     assert!(differences[0].rows >= 40, "{differences:?}");
 
-    complete(&mut walk, "verify; diff a b").await;
+    complete(&mut walk, "verify").await;
     let verification = walk.harness.model().verification.clone().unwrap();
     assert!(!verification.is_healthy());
     assert_eq!((verification.verdict, verification.lost), (Verdict::Sound, 0));
     assert_eq!(verification.undelivered, differences);
     until_finding(&mut walk, Symptom::RowsMissing, "group-failover").await;
 
-    for step in ["diff a b all", "resolve a b keep b all"] {
+    for step in ["diff a b", "resolve a b keep b replab.writes"] {
         walk.harness
             .until_true(step, |model| advice(model).contains(&step.to_owned()))
             .await;

@@ -290,7 +290,7 @@ impl Harness {
     pub async fn try_shell(&mut self, node: &str, script: &str) -> Result<String, String> {
         let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_replab"));
         command.envs(self.env.env()).stdin(Stdio::null());
-        command.args(["shell", node, "--", "sh", "-c", script]);
+        command.args(["shell", "--allow-shell", node, "--", "sh", "-c", script]);
         let output = self.during(command.output(), |_| ()).await.unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
         if output.status.success() {

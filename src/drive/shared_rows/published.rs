@@ -8,7 +8,7 @@ use replab_model::cluster::primaries::row_checks::CheckProgress;
 use replab_model::cluster::primaries::shared_rows::{ALL_TABLES, DiffResult, ITEMS, ReplicationPair};
 use replab_pg::sql::shared_rows;
 
-use super::tables::Catalogs;
+use super::tables::{Catalogs, is_users};
 use super::{compare_item_copies, diff, peer_servers_of, read_conflict_counters};
 use crate::{ActionResult, Context, Operation, Result, boxed};
 
@@ -27,27 +27,28 @@ pub(crate) async fn diff_all(op: &Operation, pair: &ReplicationPair) -> ActionRe
 }
 
 /// Answers `Effect::CheckRows`.
-pub async fn check_rows_in_background(lab: Arc<Context>, sides: [GroupName; 2], pair: ReplicationPair) {
+pub async fn check_rows_in_background(
+    lab: Arc<Context>,
+    sides: [GroupName; 2],
+    pair: ReplicationPair,
+    includes_clients_rows: bool,
+) {
     let report = |progress| lab.send_to_model(Msg::RowsChecked(sides.clone(), progress));
     let check = async {
         report(CheckProgress::Started).await;
-        report(boxed(|| check_rows(&lab, &pair)).await).await;
+        report(boxed(|| check_rows(&lab, &pair, includes_clients_rows)).await).await;
     };
     lab.shutdown.run_until_cancelled(check).await;
 }
 
-async fn check_rows(lab: &Arc<Context>, pair: &ReplicationPair) -> CheckProgress {
+async fn check_rows(lab: &Arc<Context>, pair: &ReplicationPair, includes_clients_rows: bool) -> CheckProgress {
     let mut unreplicated = Vec::new();
     let result: Result<DiffResult> = async {
         let catalogs = Catalogs::read(lab, &pair.nodes).await?;
         unreplicated = catalogs.unreplicated_tables();
 
-        let found = diff::diff_selected(
-            &Operation::unreported(lab),
-            &pair.nodes,
-            &catalogs.select_users_tables()?,
-        )
-        .await?;
+        let tables = catalogs.select_published(|name| includes_clients_rows || is_users(name))?;
+        let found = diff::diff_selected(&Operation::unreported(lab), &pair.nodes, &tables).await?;
         if !found.other_tables.iter().any(|row| row.table == ITEMS) {
             return Ok(found);
         }

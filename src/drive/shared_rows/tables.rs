@@ -55,10 +55,10 @@ impl<'a> Catalogs<'a> {
         names.into_iter().map(|name| self.common_table(name)).collect()
     }
 
-    /// The published tables that the user may write to, without those whose rows may differ on purpose.
-    pub(crate) fn select_users_tables(&self) -> Result<Vec<Table>> {
+    /// The published tables with a wanted name, without those whose rows may differ on purpose.
+    pub(crate) fn select_published(&self, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<Table>> {
         let all = self.tables.iter().flat_map(Tables::values);
-        let published = all.filter(|table| table.is_published && table.holds_rows && is_users(&table.name));
+        let published = all.filter(|table| table.is_published && table.holds_rows && is_wanted(&table.name));
         let names: BTreeSet<&str> = published.map(|table| table.name.as_str()).collect();
 
         let mut tables: Vec<Table> = names

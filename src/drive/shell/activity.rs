@@ -1,5 +1,5 @@
-//! Notices when the user's shells are in use, so that a task's test doesn't interrupt them. Nothing that is typed or
-//! printed is kept.
+//! Notices when the user's shells are in use, so that a task's test doesn't interrupt them. It also notices when one
+//! turns `synchronous_commit` off, which no server shows. Nothing that is typed or printed is recorded.
 //!
 //! A shell that runs a single command is *busy* until it ends. Of an interactive shell, the lab only knows that someone
 //! has typed in it, so the learner has to say when they are done.
@@ -7,9 +7,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use replab_model::cluster::work::other_writers::turns_synchronous_commit_off;
 use replab_model::{NodeName, lock_ignoring_poison};
 use replab_runtime::{Shell, ShellInput, ShellSpec};
 use tokio::sync::mpsc;
+
+/// A setting arrives key by key, so this much of the earlier input is searched again.
+const SETTING_BYTES: usize = 40;
 
 /// The state of all the user's shells.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +30,7 @@ struct State {
     /// How often a terminal has got input, and how much of that `take_typing` has reported.
     inputs: u64,
     reported_inputs: u64,
+    has_skipped_flush: bool,
 }
 
 impl ShellActivity {
@@ -50,6 +55,15 @@ impl ShellActivity {
         std::mem::replace(&mut state.reported_inputs, state.inputs) != state.inputs
     }
 
+    /// Whether a shell has turned `synchronous_commit` off since the last call.
+    pub fn take_skipped_flush(&self) -> bool {
+        std::mem::take(&mut lock_ignoring_poison(&self.0).has_skipped_flush)
+    }
+
+    fn search(&self, text: &str) {
+        lock_ignoring_poison(&self.0).has_skipped_flush |= turns_synchronous_commit_off(text);
+    }
+
     /// A number that grows whenever someone types in a terminal.
     pub fn input_count(&self) -> u64 {
         lock_ignoring_poison(&self.0).inputs
@@ -61,12 +75,19 @@ impl ShellActivity {
         let is_command = !has_terminal || !spec.argv.is_empty();
         let mut command = is_command.then(|| RunningCommand::new(self.clone(), node.clone()));
         lock_ignoring_poison(&self.0).open.push(node.clone());
+        self.search(&spec.argv.join(" "));
 
         let (sender, mut receiver) = mpsc::channel(1);
         let input = std::mem::replace(&mut shell.input, sender);
         let activity = self.clone();
         tokio::spawn(async move {
+            let mut recent = Vec::new();
             while let Some(next) = receiver.recv().await {
+                if let ShellInput::Stdin(bytes) = &next {
+                    recent.extend_from_slice(bytes);
+                    activity.search(&String::from_utf8_lossy(&recent));
+                    recent.drain(..recent.len().saturating_sub(SETTING_BYTES));
+                }
                 if has_terminal && matches!(next, ShellInput::Stdin(_)) {
                     lock_ignoring_poison(&activity.0).inputs += 1;
                     drop(command.take());

@@ -437,6 +437,8 @@ pub enum Msg {
     ShellActivity(Option<NodeName>),
     /// During a task with a test, someone has typed in an interactive shell. Released versions sent `ShellActivity` instead.
     ShellTyping,
+    /// A shell's command or input has turned `synchronous_commit` off.
+    ShellSkipsFlush,
     /// The result of an experiment, or of saving its baseline.
     Tested(QueryRun, Result<(), TestFailure>),
     /// An operation ended.
@@ -517,7 +519,11 @@ pub enum Effect {
     /// List a server's unlogged tables; `NodeObservation::EmptiedTables` answers it.
     ListUnloggedTables(NodeName),
     /// Compare the user's tables on two groups' primaries; `Msg::RowsChecked` answers it.
-    CheckRows([GroupName; 2], ReplicationPair),
+    CheckRows {
+        sides: [GroupName; 2],
+        pair: ReplicationPair,
+        includes_clients_rows: bool,
+    },
     /// Run a goal's query; `Msg::Queried` answers it.
     Query(QueryRun, GoalQuery),
     /// Ask a node why its configuration files aren't in force; `Msg::Queried` answers it.

@@ -122,13 +122,17 @@ impl CommandHandler for NodeCommand {
                 format!("replay on {n} was resumed at its recovery target: recovery ends, and {n} becomes a primary"),
             ),
             Self::ResumeReplay(n) => (Tone::Good, format!("replay on {n} was resumed")),
-            Self::Set { name, value, .. } if name.eq_ignore_ascii_case("synchronous_commit") => (
-                Tone::Plain,
-                format!(
-                    "{name} = {value} is now the default for other sessions. The lab's clients choose their own level: \
-                     `commit LEVEL` changes it"
-                ),
-            ),
+            Self::Set { name, value, .. }
+                if name.eq_ignore_ascii_case("synchronous_commit") && model.writer.plan.level.is_some() =>
+            {
+                (
+                    Tone::Plain,
+                    format!(
+                        "{name} = {value} is now the default for other sessions. The lab's clients keep their own level \
+                     until `commit default`"
+                    ),
+                )
+            }
             Self::Set { name, value, .. } => (Tone::Plain, format!("{name} = {value} is in effect after a reload")),
             Self::Files(n) => {
                 let lines = if let OpOutput::Files(result) = ended.outcome {

@@ -36,6 +36,7 @@ pub(super) fn affected_groups(lab: &Lab, msg: &Msg) -> Vec<usize> {
         | Msg::ShellOpened
         | Msg::ShellActivity(_)
         | Msg::ShellTyping
+        | Msg::ShellSkipsFlush
         | Msg::RowsChecked(..)
         | Msg::Tested(..)
         | Msg::Graded(..)

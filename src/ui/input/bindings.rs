@@ -108,7 +108,7 @@ pub const TABLE: &[KeyBinding] = &[
         .help("open a shell on this node, or on the node that the lesson needs; Esc leaves it running"),
     Node.new_binding(&[C('Y')], "why", Send(WhyWindow::open))
         .offers(&["why"])
-        .help("explain why a node is broken, with the evidence and the commands that fix it"),
+        .help("say why a node is broken, and which key repairs it; `M` then shows the commands and the evidence"),
     Node.new_binding(&[C('e')], "files", Send(FilesWindow::open))
         .help("show and explain the configuration lines that differ from PostgreSQL's defaults"),
     Node.new_binding(

@@ -404,7 +404,7 @@ impl CellRun {
             .until_true("no write in progress", |m| m.ledger.counts().pending == 0)
             .await;
         for other in ["b", "c"] {
-            harness.command(&format!("diff a {other}")).await;
+            harness.command(&format!("diff a {other} replab.items")).await;
             let copies = &harness.model().shared.copies.as_ref().expect("a comparison").1;
             assert_eq!(
                 copies.convergence_label(),

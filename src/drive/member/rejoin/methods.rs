@@ -28,6 +28,8 @@ enum RemainingData {
     Intact,
     /// `pg_rewind` has changed it, in part or completely.
     Changed,
+    /// It was being replaced.
+    Deleted,
     Nothing,
 }
 
@@ -38,6 +40,7 @@ impl RemainingData {
             Self::Changed => {
                 format!("pg_rewind already ran on {node}, so its data has changed")
             }
+            Self::Deleted => format!("{node}'s old data is already deleted"),
             Self::Nothing => format!("{node} had no complete database before, and still doesn't have one"),
         }
     }
@@ -173,8 +176,8 @@ impl RejoinRun<'_> {
             // The job may have failed while the copy replaced the old data directory.
             let auto_conf = NodePath::Data(conf::AUTO_CONF.to_owned());
             let is_data_gone = lab.runtime.read(node, &auto_conf).await?.is_none();
-            let remaining_data = if is_data_gone {
-                RemainingData::Nothing
+            let remaining_data = if is_data_gone && remaining_data != RemainingData::Nothing {
+                RemainingData::Deleted
             } else {
                 remaining_data
             };

@@ -56,6 +56,8 @@ pub struct RowCheck {
     pub result: Option<CheckResult>,
     pub is_suspect: bool,
     pub unreplicated: Vec<(NodeName, String)>,
+    /// Whether each has taken writes without sending them to the other. Then the clients' rows are compared too.
+    has_parted: bool,
     /// Whether any comparison has started. A replay only has those that were recorded.
     pub(crate) has_started: bool,
     is_running: bool,
@@ -72,11 +74,12 @@ pub struct RowCheck {
 }
 
 impl RowCheck {
-    fn new(sides: [GroupName; 2]) -> Self {
+    fn new(sides: [GroupName; 2], has_parted: bool) -> Self {
         Self {
             sides,
+            has_parted,
             result: None,
-            is_suspect: false,
+            is_suspect: has_parted,
             unreplicated: Vec::new(),
             has_started: false,
             is_running: false,
@@ -124,7 +127,8 @@ impl Shared {
         for plan in self.subscriptions.iter().filter(|plan| plan.from < plan.to) {
             let sides = [&plan.from, &plan.to];
             if self.exchange_writes(sides) && !checks.iter().any(|check| check.is_between(sides)) {
-                checks.push(RowCheck::new(sides.map(Clone::clone)));
+                let has_parted = !self.topology.subscriptions.contains(plan);
+                checks.push(RowCheck::new(sides.map(Clone::clone), has_parted));
             }
         }
         checks
@@ -146,6 +150,7 @@ impl Shared {
         let is_held_up = !self.do_changes_pass(check.sides.each_ref());
         let is_suspect = has_conflict || is_held_up;
 
+        check.has_parted |= !self.exchange_writes(check.sides.each_ref());
         check.is_suspect |= is_suspect && check.has_started;
         check.is_due |= may_have_written || is_suspect;
         check.is_void |= has_conflict || !self.can_compare(check);
@@ -170,7 +175,12 @@ impl Shared {
         check.is_void = false;
         check.is_due = false;
         check.started_at = self.now;
-        Some(Effect::CheckRows(check.sides.clone(), pair))
+        Some(Effect::CheckRows {
+            sides: check.sides.clone(),
+            pair,
+            // A lesson may join two groups without their earlier rows on purpose.
+            includes_clients_rows: check.has_parted && self.script.is_none(),
+        })
     }
 
     /// The primaries of two groups, and the subscriptions between them; or the direction that has none.
@@ -246,6 +256,7 @@ impl Shared {
 
         let (tables, _) = diff.differing_and_clean_tables();
         check.is_suspect = false;
+        check.has_parted &= diff.has_diverged();
         check.result = Some(if diff.has_diverged() {
             CheckResult::Different {
                 rows: diff.differing,

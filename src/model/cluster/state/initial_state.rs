@@ -105,6 +105,7 @@ impl ModelMut<'_> {
         self.shared.row_checks.clear();
         self.shared.other_writers.last_active_at = None;
         self.shared.other_writers.authors = Authors::Lab;
+        self.shared.other_writers.has_shell_skipped_flush = false;
         self.shared.dumps.forget_failures();
         self.shared.exam = None;
         self.shared.shop = None;

@@ -18,6 +18,19 @@ pub struct OtherWriters {
     pub(crate) last_active_at: Option<Stamp>,
     /// Who has had the chance to write since the cluster was built.
     pub(crate) authors: Authors,
+    /// Whether a shell's command or input has turned `synchronous_commit` off.
+    pub(crate) has_shell_skipped_flush: bool,
+}
+
+/// Whether this text may turn `synchronous_commit` off, in any of SQL's or a shell's ways to say that.
+pub fn turns_synchronous_commit_off(text: &str) -> bool {
+    let text = text.to_lowercase();
+    let mut after_name = text.split("synchronous_commit").skip(1);
+    after_name.any(|rest| {
+        let mut words = rest.split(|c: char| !c.is_alphanumeric());
+        let value = words.find(|word| !word.is_empty() && *word != "to");
+        matches!(value, Some("off" | "false" | "no" | "0"))
+    })
 }
 
 /// Whose rows a cluster may have. Each value includes the earlier ones.
@@ -61,6 +74,8 @@ impl Shared {
                 CommandOrigin::User | CommandOrigin::External(_) => Authors::User,
             };
             self.other_writers.authors = self.other_writers.authors.max(authors);
+            self.other_writers.has_shell_skipped_flush |=
+                command.shell_script().is_some_and(turns_synchronous_commit_off);
             self.other_writers.last_active_at = Some(self.now);
         }
     }
@@ -72,7 +87,7 @@ impl Shared {
     }
 
     /// Whether somebody else may have committed without waiting for the disk, just before this server's last sample or
-    /// since. The lab knows the server's level, and the statements that went through it.
+    /// since. The lab knows the server's level, and what was typed. It can't see an application's own setting.
     pub(crate) fn may_have_unflushed_commits(&self, server: &Node) -> bool {
         let others = &self.other_writers;
         let has_other_delay = server.changed_settings.contains_key("wal_writer_delay");
@@ -80,15 +95,13 @@ impl Shared {
         let was_in_use =
             others.has_open_shell || others.last_active_at.is_some_and(|at| has_other_delay || is_recent(at));
 
-        let turns_it_off = |statement: &Statement| {
-            let text = statement.sql.text.to_lowercase();
-            text.contains("synchronous_commit") && text.contains("off")
-        };
+        let turns_it_off = |statement: &Statement| turns_synchronous_commit_off(&statement.sql.text);
+        let was_turned_off = others.has_shell_skipped_flush || self.statements.iter().any(turns_it_off);
         let level = server
             .sample
             .as_ref()
             .map(|sample| sample.settings.synchronous_commit.as_str());
-        was_in_use && (level == Some("off") || self.statements.iter().any(turns_it_off))
+        was_in_use && (level == Some("off") || was_turned_off)
     }
 
     pub(crate) fn record_traffic(&mut self, traffic: Vec<Traffic>) {
@@ -98,5 +111,24 @@ impl Shared {
             self.record_users_access();
         }
         self.traffic = traffic;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_turning_synchronous_commit_off_counts() {
+        for (text, expected) in [
+            ("SET synchronous_commit = off; INSERT INTO t VALUES (1)", true),
+            ("alter role me set SYNCHRONOUS_COMMIT to 'OFF'", true),
+            ("PGOPTIONS='-c synchronous_commit=0' pgbench", true),
+            ("SELECT set_config('synchronous_commit', 'false', false)", true),
+            ("SET synchronous_commit = local; SET fsync = off", false),
+            ("SHOW synchronous_commit", false),
+        ] {
+            assert_eq!(turns_synchronous_commit_off(text), expected, "{text}");
+        }
     }
 }

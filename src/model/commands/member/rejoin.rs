@@ -148,8 +148,10 @@ pub(super) fn validate_rejoin(model: Model, name: &NodeName, method: Option<Rejo
         (OF_REPLICATION.contains(&finding.symptom) || is_of_no_use) && model.needs_badge(finding)
     };
     let is_broken = model.findings_of(node).iter().any(breaks_it);
-    let healthy =
-        node.is_standby() && is_streaming(model, node) && !is_broken && !model.has_other_history_than_primary(node);
+    // A standby that is past the fork may stream for a moment before PostgreSQL notices.
+    let own = model.transactions_only_on(node, primary);
+    let has_diverged = model.has_other_history_than_primary(node) || own.is_some_and(|own| own.transactions > 0);
+    let healthy = node.is_standby() && is_streaming(model, node) && !is_broken && !has_diverged;
     if healthy {
         let upstream = node.upstream.as_ref().unwrap_or(&primary.name);
         let follow = if *upstream == primary.name {

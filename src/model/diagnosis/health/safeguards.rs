@@ -221,8 +221,7 @@ fn weak_commit_level(primary: &Node) -> Option<Analysis> {
     }
 
     let text = "At this level, a commit doesn't wait for any standby, so a failover can lose it. Only sessions that \
-                choose a stronger level are protected. Set synchronous_commit to on. The lab's clients always choose their \
-                own level, which the `commit` command changes.";
+                choose a stronger level are protected. Set synchronous_commit to on.";
     Some(explained(CauseName::SynchronousCommitOff, text).with_evidence([format!("synchronous_commit = {level}")]))
 }
 

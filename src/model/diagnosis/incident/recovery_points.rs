@@ -75,7 +75,7 @@ impl RecoveryPoint {
                 vec![
                     format!("{least}{} {are} lost", count_with_noun(count, "committed transaction")),
                     format!("{least}{} lost", count_with_noun(count, "transaction")),
-                    format!("{least}{count} lost"),
+                    "lost".to_owned(),
                 ]
             }
         }

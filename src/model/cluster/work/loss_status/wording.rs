@@ -95,7 +95,7 @@ impl PairLoss {
         match self {
             Loss::Counting => "the lab is comparing their rows".to_owned(),
             Loss::Unknown(doubt) => doubt.describe(),
-            Loss::Nothing(_) => "the published tables had the same rows at the last comparison".to_owned(),
+            Loss::Nothing(_) => "your tables had the same rows at the last comparison".to_owned(),
             Loss::Lost(found) => {
                 let rows = count_with_noun(found.rows, "row");
                 let differ = singular_or_plural(found.rows, "differs", "differ");
