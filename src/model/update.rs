@@ -9,7 +9,7 @@ use crate::cluster::nodes::sample::{NodeObservation, Observation};
 use crate::cluster::nodes::{disk, watch};
 use crate::cluster::primaries::{delivery, subscription_status};
 use crate::cluster::state::initial_state;
-use crate::cluster::work::{client_limit, comparison, marked_write, read_routing, readers, write_results};
+use crate::cluster::work::{client_limit, comparison, crash, marked_write, read_routing, readers, write_results};
 use crate::cluster::{fault_log, wording};
 use crate::commands::routing::{request_command, require_target, resolve_primary};
 use crate::commands::{admit, member, requests, trace};
@@ -191,7 +191,7 @@ fn follow_changes(lab: &mut Lab, rate: MessageRate, mut effects: Vec<Effect>) ->
         effects.extend(lab.for_each_group(read_routing::route_reads));
         effects.extend(marked_write::follow(lab));
         effects.extend(lab.shared.check_rows());
-        effects.extend(lab.for_each_group(|model| model.follow_crash()));
+        effects.extend(lab.for_each_group(crash::follow_crash));
     }
 
     if rate == MessageRate::Tick {

@@ -437,6 +437,8 @@ async fn a_table_that_is_not_replicated_is_pointed_out() {
     harness.until_true("the warning", has_warning).await;
     harness.command("sql a DROP TABLE films").await;
     harness.until_true("its end", |model| !has_warning(model)).await;
+    harness.command("sql a CREATE DATABASE shop").await;
+    harness.until_true("the warning about a database", has_warning).await;
     harness.close().await;
 }
 

@@ -309,7 +309,7 @@ async fn subscription_to_a_rejoined_primary_stays_a_problem_without_a_heartbeat(
     until_finding(&mut walk, Symptom::NotConnected, "former-primary").await;
     for _ in 0..5 {
         until_more_writes(&mut walk).await;
-        assert!(!walk.harness.session.lab.status().healthy);
+        assert!(!walk.harness.session.lab.status().healthy, "{}", walk.harness.journal());
         let findings = walk.harness.model().findings();
         assert!(findings.iter().all(|finding| finding.symptom != Symptom::SlotAbandoned));
     }

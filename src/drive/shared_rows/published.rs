@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use replab_model::NodeName;
 use replab_model::cluster::messages::{Msg, OpOutput};
 use replab_model::cluster::nodes::topology::GroupName;
 use replab_model::cluster::primaries::row_checks::CheckProgress;
 use replab_model::cluster::primaries::shared_rows::{ALL_TABLES, DiffResult, ITEMS, ReplicationPair};
-use replab_pg::sql::shared_rows;
+use replab_pg::sql::{shared_rows, tables};
 
 use super::tables::{Catalogs, is_users};
 use super::{compare_item_copies, diff, peer_servers_of, read_conflict_counters};
@@ -46,6 +47,7 @@ async fn check_rows(lab: &Arc<Context>, pair: &ReplicationPair, includes_clients
     let result: Result<DiffResult> = async {
         let catalogs = Catalogs::read(lab, &pair.nodes).await?;
         unreplicated = catalogs.unreplicated_tables();
+        unreplicated.extend(unreplicated_databases(lab, pair).await?);
 
         let tables = catalogs.select_published(|name| includes_clients_rows || is_users(name))?;
         let found = diff::diff_selected(&Operation::unreported(lab), &pair.nodes, &tables).await?;
@@ -60,6 +62,24 @@ async fn check_rows(lab: &Arc<Context>, pair: &ReplicationPair, includes_clients
         result: result.map(Box::new).map_err(|why| why.to_string()),
         unreplicated,
     }
+}
+
+/// The databases of the user's that no subscription on either primary uses.
+async fn unreplicated_databases(lab: &Context, pair: &ReplicationPair) -> Result<Vec<(NodeName, String)>> {
+    let mut found = Vec::new();
+    let mut subscribed = Vec::new();
+    for node in &pair.nodes {
+        let control = lab.control_connection(node)?;
+        let databases = control.query_column(tables::OWN_DATABASES).await?;
+        found.extend(databases.into_iter().map(|database| (node.clone(), database)));
+        subscribed.extend(control.query_column(tables::SUBSCRIBED_DATABASES).await?);
+    }
+
+    found.retain(|(_, database)| !subscribed.contains(database));
+    Ok(found
+        .into_iter()
+        .map(|(node, name)| (node, format!("the database {name}")))
+        .collect())
 }
 
 async fn diff_items(lab: &Context, pair: &ReplicationPair) -> Result<DiffResult> {

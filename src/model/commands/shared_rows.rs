@@ -27,7 +27,9 @@ impl SharedRowsCommand {
     fn tables_covered_by(&self, result: &DiffResult) -> Option<&str> {
         match self {
             Self::Diff { table: None, .. } if !result.compared_tables.is_empty() => Some(ALL_TABLES),
-            _ => self.named_tables(),
+            Self::Conflict(..) | Self::Diff { .. } | Self::Resolve { .. } | Self::Rehearse(_) | Self::Contend(_) => {
+                self.named_tables()
+            }
         }
     }
 
@@ -43,7 +45,9 @@ impl SharedRowsCommand {
     pub(crate) fn table_name(&self) -> &str {
         match self {
             Self::Diff { table: None, .. } => describe_selection(Some(ALL_TABLES)),
-            _ => describe_selection(self.named_tables()),
+            Self::Conflict(..) | Self::Diff { .. } | Self::Resolve { .. } | Self::Rehearse(_) | Self::Contend(_) => {
+                describe_selection(self.named_tables())
+            }
         }
     }
 }

@@ -7,6 +7,13 @@ use serde::Deserialize;
 
 use crate::sql::rows::TextRows;
 
+/// The databases that neither `initdb` nor the lab has created.
+pub const OWN_DATABASES: &str =
+    "SELECT datname::text FROM pg_database WHERE NOT datistemplate AND datname NOT IN ('postgres', current_database())";
+
+pub const SUBSCRIBED_DATABASES: &str =
+    "SELECT datname::text FROM pg_database d JOIN pg_subscription s ON s.subdbid = d.oid";
+
 /// A server's tables by their full names, which are quoted where necessary.
 pub type Tables = BTreeMap<String, Table>;
 

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use replab_model::cluster::command::Command;
 use replab_model::cluster::failover::primary_change::PrimaryChange;
 use replab_model::cluster::nodes::topology::GroupName;
+use replab_model::cluster::work::verdict::Verification;
 use replab_model::diagnosis::situation::Situation;
 use replab_model::{Lab, Model, Node, OpId, Stamp};
 
@@ -227,7 +228,7 @@ impl Walk {
             }
 
             let verification = group.current_verification().filter(|last| last.asked > row.sent_at);
-            let is_verified = verification.is_some_and(|last| last.is_healthy());
+            let is_verified = verification.is_some_and(Verification::is_healthy);
             (row.is_called_safe(group) || is_verified).then(|| format!("false reassurance: {row:?} is missing"))
         })
     }

@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::command::Command;
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::Effect;
 use crate::cluster::nodes::topology::GroupName;
@@ -158,7 +159,7 @@ impl Shared {
 
     fn can_compare(&self, check: &RowCheck) -> bool {
         let changes_rows = |op: &Op| {
-            let facts = op.command.as_ref().map(|command| command.facts());
+            let facts = op.command.as_ref().map(Command::facts);
             facts.is_some_and(|facts| facts.uses_subscriptions && !facts.read_only)
         };
         self.do_changes_pass(check.sides.each_ref()) && !self.ops.values().any(changes_rows)

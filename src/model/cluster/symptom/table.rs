@@ -687,7 +687,7 @@ symptoms! {
         summary: "{node} has a table that isn't replicated",
         end: None,
         inspect: r#"psql -c '\dt' -c "SELECT * FROM pg_publication_tables""#,
-        when: "in a sandbox with several primaries, one of them has a table in the `lab` database that the lab doesn't publish, and that no subscription has",
+        when: "in a sandbox with several primaries, one of them has a table or a database that the lab doesn't publish, and that no subscription has",
     }
     RowsMissing = "rows missing" {
         level: Warning,

@@ -43,28 +43,28 @@ impl ModelMut<'_> {
         self.crashes.push(crash);
     }
 
-    /// Asks for the unlogged tables once the server has recovered.
-    pub(crate) fn follow_crash(&mut self) -> Vec<Effect> {
-        let Some(crash) = self.crashes.last().filter(|crash| crash.needs_listing) else {
-            return Vec::new();
-        };
-        let has_recovered = |node: &Node| node.accepts_writes() && node.sampled_at > Some(crash.at);
-        if !self.node(&crash.node).is_some_and(has_recovered) {
-            return Vec::new();
-        }
-
-        let node = crash.node.clone();
-        for crash in &mut self.crashes {
-            crash.needs_listing = false;
-        }
-        vec![Effect::ListUnloggedTables(node)]
-    }
-
     pub(crate) fn record_emptied_tables(&mut self, name: &NodeName, tables: Vec<String>) {
         if let Some(crash) = self.crashes.iter_mut().rfind(|crash| crash.node == *name) {
             crash.unlogged_tables = tables;
         }
     }
+}
+
+/// Asks for the unlogged tables once the server has recovered.
+pub(crate) fn follow_crash(model: &mut ModelMut) -> Vec<Effect> {
+    let Some(crash) = model.crashes.last().filter(|crash| crash.needs_listing) else {
+        return Vec::new();
+    };
+    let has_recovered = |node: &Node| node.accepts_writes() && node.sampled_at > Some(crash.at);
+    if !model.node(&crash.node).is_some_and(has_recovered) {
+        return Vec::new();
+    }
+
+    let node = crash.node.clone();
+    for crash in &mut model.crashes {
+        crash.needs_listing = false;
+    }
+    vec![Effect::ListUnloggedTables(node)]
 }
 
 impl Crash {

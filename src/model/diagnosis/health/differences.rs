@@ -138,7 +138,7 @@ impl<'a> Model<'a> {
             more => format!("{first} and {} aren't", count_with_noun(more as u64, "more table")),
         };
         let text = format!(
-            "{which} in the lab's publication, so no other primary gets its rows. Logical replication doesn't carry DDL \
+            "No other primary gets its rows, because {which} in the lab's publication. Logical replication doesn't carry DDL \
              either. `ddl CREATE TABLE …` creates a table on every primary, and publishes it."
         );
         let analysis = explained(CauseName::TableNotPublished, text).with_evidence([joined(&tables, ", ")]);

@@ -101,8 +101,8 @@ impl<'a> Model<'a> {
         sentences
     }
 
-    fn describe_note(self, note: &Note, node: &Node) -> String {
-        let name = &node.name;
+    fn describe_note(self, note: &Note, server: &Node) -> String {
+        let name = &server.name;
         match note {
             Note::RefusedBackup(refusal) => format!(
                 "{} refused a connection at {}. If that was {name}'s pg_basebackup, {}",
@@ -126,11 +126,11 @@ impl<'a> Model<'a> {
                     primary.name
                 )
             }
-            Note::Patroni(note) => self.describe_patroni_note(*note, node),
+            Note::Patroni(note) => self.describe_patroni_note(*note, server),
         }
     }
 
-    fn describe_patroni_note(self, note: PatroniNote, node: &Node) -> String {
+    fn describe_patroni_note(self, note: PatroniNote, server: &Node) -> String {
         let text = match note {
             PatroniNote::ChangeSettingThere => {
                 "Change the setting where it is defined. `patronictl edit-config -p NAME=` removes a setting from \
@@ -160,7 +160,7 @@ impl<'a> Model<'a> {
             }
             PatroniNote::IsPaused => "The cluster is paused, so Patroni won't repair that.",
             PatroniNote::IsStartingIt => "Patroni is running there and is trying to start it again.",
-            PatroniNote::RewindsOnReturn => return self.describe_rewind_on_return(node),
+            PatroniNote::RewindsOnReturn => return self.describe_rewind_on_return(server),
         };
         text.to_owned()
     }

@@ -51,7 +51,7 @@ pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
         Situation::NoPrimary(_) => explain_finding(situation, model).or_else(|| describe_way_out(model)),
         Situation::Blocked { .. } => commits::describe_outlook(model, false).map(with_full_stop),
         Situation::WentBack(ahead) => Some(format!(
-            "{ahead} may have writes that it has lost. `why` shows the repairs."
+            "{ahead} may have writes that the primary has lost. `why` shows the repairs."
         )),
         Situation::WritesFail => model.writer.failure.as_ref().map(|failure| failure.text.clone()),
         Situation::LostWrites(failover, work) => {

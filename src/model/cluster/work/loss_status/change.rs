@@ -67,7 +67,9 @@ impl Model<'_> {
         if work.writes.is_loss() || work.found_transactions().is_some() {
             return Loss::Lost(work);
         }
-        if let Some(rival) = self.rival_primaries().next() {
+        let is_last = self.primary_changes.last().is_some_and(|last| last.at == change.at);
+        let may_add_to_it = |rival: &&Node| is_last || rival.history == change.old_history;
+        if let Some(rival) = self.rival_primaries().find(may_add_to_it) {
             return Loss::Unknown(Doubt::SecondPrimary(rival.name.clone()));
         }
 
