@@ -46,9 +46,9 @@ pub(crate) async fn save_server(op: &Operation, dump: &ServerDump) -> Result<()>
     report(op, &dump.request, result).await?;
 
     // After so many files have come and gone, fuse-overlayfs may take a file for a directory until it is mounted again.
-    // Stopping ends the container that the dump has kept running.
+    // The server is down, so this only ends the container that the dump has kept running.
     if !dump.is_live && lab.patroni().is_none() {
-        lab.runtime.stop(node, rejoin::STOP_TIMEOUT).await?;
+        lab.runtime.kill(node).await?;
     }
     Ok(())
 }
@@ -96,12 +96,15 @@ async fn copy_output(lab: &Context, node: &NodeName, script: String, mut writer:
     };
     let mut shell = shell::open_shell(lab, node, spec).await?;
     let mut errors = Vec::new();
+    let mut has_succeeded = false;
     loop {
         let output = timeout(SILENCE_TIMEOUT, shell.output.recv()).await;
         match output.map_err(|_| Failure::Other("pg_dumpall has timed out".to_owned()))? {
             Some(ShellOutput::Stdout(bytes)) => writer = write(writer, bytes).await?,
             Some(ShellOutput::Stderr(bytes)) => errors.extend(bytes),
-            Some(ShellOutput::Exit(0)) => return Ok(writer),
+            Some(ShellOutput::Exit(0)) => has_succeeded = true,
+            // Only now has the shell let go of its node.
+            None if has_succeeded => return Ok(writer),
             Some(ShellOutput::Lost(why)) => return Err(Failure::Other(why)),
             Some(ShellOutput::Exit(_)) | None => return Err(Failure::Other(first_error(lab, &errors))),
         }

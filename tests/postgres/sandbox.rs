@@ -8,6 +8,7 @@ use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::patroni::PatroniPlan;
 use replab_model::cluster::replication::takeover::Takeover;
 use replab_model::cluster::symptom::Symptom;
+use replab_model::cluster::work::loss_status::LossState;
 use replab_model::cluster::work::verdict::Verdict;
 use replab_model::{Lab, Model};
 
@@ -433,7 +434,15 @@ async fn former_primary_that_has_run_again_puts_the_subscriptions_in_doubt() {
     for command in ["stop a", "start a1", "rejoin a"] {
         harness.command(command).await;
     }
-    harness.until_lab("doubt", |lab| is_in_doubt(lab).then_some(())).await;
+    let is_found = |lab: &Lab| {
+        lab.status()
+            .losses
+            .iter()
+            .any(|loss| loss.kind == "primaries" && loss.state == LossState::Lost)
+    };
+    harness
+        .until_lab("the difference", |lab| is_found(lab).then_some(()))
+        .await;
     harness.close().await;
 }
 

@@ -60,7 +60,7 @@ mod count;
 mod methods;
 mod stored_state;
 
-pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Replay may hold a lock on the rows of a running node.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// A standby has replayed all of its own WAL when its position is unchanged for this long.
