@@ -89,10 +89,12 @@ fn status_names_the_cause_and_fails_while_a_node_is_broken() {
     let problem = &status["nodes"][1]["problems"][0];
     assert_eq!((code, &problem["state"]), (1, &"not connected".into()));
 
-    let script = problem["fix"][0]["script"].as_str().unwrap();
     let text = capture(env.replab(&["status"]).output().unwrap()).out;
-    assert!(text.contains(&format!("s1$ {script}\n")), "{text}");
-    assert_eq!(run_do(&env, &[&format!("shell s1 {script}")]).code, 0);
+    for line in problem["fix"].as_array().unwrap() {
+        let [script, purpose] = ["script", "purpose"].map(|field| line[field].as_str().unwrap());
+        assert!(text.contains(&format!("s1$ {script}  # {purpose}\n")), "{text}");
+        assert_eq!(run_do(&env, &[&format!("shell s1 {script}")]).code, 0);
+    }
     status_when(&|output| output.code == 0);
 }
 

@@ -264,15 +264,16 @@ fn loss_rows(change: impl FnOnce(&mut Verification)) -> Vec<(String, bool)> {
         let cells = row.children().filter(|n| n.has_tag_name("td"));
         cells.map(|n| n.text().unwrap_or_default().trim().to_owned()).collect()
     };
-    let summary = |words: &str| words.starts_with("acknowledged, not") || words.starts_with("of those");
+    let summary = |words: &str| words.starts_with("lost: acknowledged, not") || words.starts_with("of those");
     let of_losses = rows.filter(|row| cells(*row).first().is_some_and(|words| summary(words)));
     let summary: Vec<(String, bool)> = of_losses
         .map(|row| (cells(row).join(": "), attribute(row, "class") == "bad"))
         .collect();
 
     for (row, _) in &summary {
+        let (words, count) = row.rsplit_once(": ").unwrap();
         assert!(
-            markdown.contains(&format!("| {} |", row.replace(": ", " | "))),
+            markdown.contains(&format!("| {words} | {count} |")),
             "{row}\n{markdown}"
         );
     }
@@ -281,30 +282,29 @@ fn loss_rows(change: impl FnOnce(&mut Verification)) -> Vec<(String, bool)> {
     summary
 }
 
-/// "Lost", in red, is used only for writes that no node has, not for those that are elsewhere or may be on an unread
-/// node.
+/// The report only says that they are on no node if every node has been read.
 #[lab_test]
-fn only_writes_on_no_node_are_called_lost() {
+fn writes_that_the_primary_lacks_are_called_lost() {
     let row = |words: &str, bad: bool| (words.to_owned(), bad);
-    let missing = "acknowledged, not on the primary";
+    let missing = "lost: acknowledged, not on the primary";
     let stranded = "of those, still on another node";
     assert_eq!(
         loss_rows(|v| v.stranded = 5),
         [
-            row(&format!("{missing}: 7"), false),
+            row(&format!("{missing}: 7"), true),
             row(&format!("{stranded}: 5"), false),
-            row("of those, lost, on no node: 2", true)
+            row("of those, on no node: 2", true)
         ]
     );
 
     assert_eq!(
         loss_rows(|v| v.unread.push(crate::support::models::name("s2"))),
         [
-            row(&format!("{missing}: 7"), false),
+            row(&format!("{missing}: 7"), true),
             row(&format!("{stranded}: 7"), false)
         ]
     );
-    assert_eq!(loss_rows(|_| ())[2], row("of those, lost, on no node: 0", false));
+    assert_eq!(loss_rows(|_| ())[2], row("of those, on no node: 0", false));
 }
 
 #[lab_test]
@@ -422,16 +422,18 @@ fn verdict_states_the_outcome_of_guarantees() {
     let at = read.at;
     let acked_count = read.acked_count;
     let mut healthy = lossy.clone();
+    healthy.groups[0].primary_changes.clear();
     healthy.groups[0].verification = Some(Verification {
         at,
         acked_count,
         evaluated: true,
+        are_changes_lossless: true,
         primary: Some(crate::support::models::name("s1")),
         ..Verification::default()
     });
     let mut unread = lossy.clone();
     unread.groups[0].verification = None;
-    let loss_first = "7 acknowledged writes are not on s1; p could not be read and may still hold them; \
+    let loss_first = "7 acknowledged writes are not on s1, so they are lost; p could not be read and may still hold them; \
                       8 writes have an unknown outcome, 2 of them are there. \
                       The settings allowed this loss: no rule guaranteed the missing writes";
     let with_age = format!(
