@@ -290,12 +290,14 @@ INSERT INTO replab.heartbeat AS h (id, beat, at) VALUES ($2, $1, clock_timestamp
 ON CONFLICT (id) DO UPDATE SET beat = excluded.beat, at = excluded.at";
 /// The age in microseconds of each group's newest heartbeat that is visible here.
 pub(super) const BEATS: &str = "SELECT id, greatest(0, (date_part('epoch', clock_timestamp() - at) * 1000000)::bigint) FROM replab.heartbeat WHERE beat > 0";
-/// The subscriptions of this database: name, whether it is enabled, whether its apply worker runs, counters, origin.
+/// The subscriptions of this database: name, whether it is enabled, whether its apply worker runs, counters, origin, and
+/// whether the worker is still connecting.
 /// The counters go through JSON, because each version has others (docs/reference/facts.md, "Differences between versions").
 pub(super) const SUBSCRIPTIONS: &str = "\
 SELECT s.subname::text, s.subenabled,
     EXISTS (SELECT FROM pg_stat_get_subscription(s.oid) w WHERE w.pid IS NOT NULL AND w.relid IS NULL),
-    to_jsonb(pg_stat_get_subscription_stats(s.oid))::text, 'pg_' || s.oid
+    to_jsonb(pg_stat_get_subscription_stats(s.oid))::text, 'pg_' || s.oid,
+    EXISTS (SELECT FROM pg_stat_get_subscription(s.oid) w WHERE w.relid IS NULL AND w.received_lsn IS NULL)
 FROM pg_subscription s WHERE s.subdbid = (SELECT oid FROM pg_database WHERE datname = current_database())
 ORDER BY 1";
 

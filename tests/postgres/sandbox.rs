@@ -3,6 +3,7 @@
 
 use replab_model::cluster::archive::ArchiveMode;
 use replab_model::cluster::journal::Tone;
+use replab_model::cluster::log::logged_errors::Activity;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::patroni::PatroniPlan;
@@ -308,12 +309,22 @@ async fn subscription_to_a_rejoined_primary_stays_a_problem_without_a_heartbeat(
     )
     .await;
     until_finding(&mut walk, Symptom::NotConnected, "former-primary").await;
-    for _ in 0..5 {
-        until_more_writes(&mut walk).await;
-        assert!(!walk.harness.session.lab.status().healthy, "{}", walk.harness.journal());
-        let findings = walk.harness.model().findings();
+
+    // As on a busy machine, each new worker runs for some seconds before it fails.
+    let delay_logins = |seconds| format!("sql a:one ALTER SYSTEM SET pre_auth_delay = {seconds}");
+    let reload = "sql a:one SELECT pg_reload_conf()";
+    complete(&mut walk, &format!("{}; {reload}", delay_logins(5))).await;
+    let delayed_at = walk.harness.model().shared.now;
+    let has_failed_again = |lab: &Lab| {
+        assert!(!lab.status().healthy);
+        let findings = lab.first_group().findings();
         assert!(findings.iter().all(|finding| finding.symptom != Symptom::SlotAbandoned));
-    }
+        let mut errors = lab.groups[1].node(&name("b"))?.errors.all(Activity::Apply);
+        errors.find(|error| error.at.ms_since(delayed_at) > 5_000).map(drop)
+    };
+    walk.harness.until_lab("a delayed failure", has_failed_again).await;
+
+    complete(&mut walk, &format!("{}; {reload}", delay_logins(0))).await;
     walk.finish().await;
 }
 

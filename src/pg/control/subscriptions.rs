@@ -52,6 +52,7 @@ fn parse_subscription_row(row: &Row) -> Result<SubscriptionRow, Error> {
         name: escape_control_chars(row.try_get(0)?),
         enabled: row.try_get(1)?,
         running: row.try_get(2)?,
+        is_connecting: row.try_get(5)?,
         errors: count("apply_error_count"),
         conflicts: conflicts.collect(),
         origin: escape_control_chars(row.try_get(4)?),

@@ -290,7 +290,7 @@ impl Node {
             let rows = sample.rows.iter().map(|row| SampledSubscription {
                 name: row.name.clone(),
                 enabled: row.enabled,
-                receives: row.running,
+                receives: row.running && !row.is_connecting,
                 errors: row.errors,
                 ..SampledSubscription::default()
             });

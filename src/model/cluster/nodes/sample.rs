@@ -233,6 +233,9 @@ pub struct SubscriptionRow {
     pub enabled: bool,
     /// Whether its apply worker runs.
     pub running: bool,
+    /// Whether that worker has yet to hear from the publisher.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_connecting: bool,
     /// How often applying a change has failed.
     pub errors: u64,
     /// Its name in log lines: "pg_16412".

@@ -217,7 +217,9 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     let last_arrival_sent_at = Stamp(now.0.saturating_sub(age_us.unwrap_or(RETRY_US)));
     let has_recent_error = failed_at > Some(last_arrival_sent_at);
     let fails = has_recent_error && !is_unreachable;
-    let is_restarting = has_recent_error && !source.heartbeat;
+    // PostgreSQL doesn't count every failure to start streaming, so a worker may only run until its next one.
+    let is_connecting = row.is_some_and(|row| row.is_connecting);
+    let is_restarting = (has_recent_error || is_connecting) && !source.heartbeat;
 
     let late_us = LATE_US + lab.shared.regions.node_round_trip_us(publisher, subscriber);
     let state = match (row, age_us) {

@@ -19,7 +19,7 @@ worded! {
         #[default]
         Unseen = "unknown",
         Streaming = "streaming",
-        /// Its worker runs; without a heartbeat nothing more is known.
+        /// Its worker is connected; without a heartbeat nothing more is known.
         Connected = "connected",
         /// It copies the existing rows of a table.
         Copying = "copying",
