@@ -49,8 +49,15 @@ impl Headline {
                 Self::new("◌ RESETTING:", [text], "Resetting".to_owned())
             }
             Situation::SplitBrain(primaries) => {
-                let brief = format!("{} primaries accept writes", primaries.len());
-                let text = format!("{} accept writes", joined(primaries, " and "));
+                // One of them may be stuck in its shutdown, and refuse connections.
+                let responds = |name| model.node(name).is_some_and(Node::is_responding);
+                let [brief, text] = if primaries.iter().all(responds) {
+                    ["accept writes"; 2]
+                } else {
+                    ["are running", "are running as primaries"]
+                };
+                let brief = format!("{} primaries {brief}", primaries.len());
+                let text = format!("{} {text}", joined(primaries, " and "));
                 let target = model.writer.plan.target.iter();
                 let is_shut_out = model.clients_state().is_held_up() && model.commits_awaiting_standby().is_empty();
                 let verb = if is_shut_out { "can't write to" } else { "are on" };
