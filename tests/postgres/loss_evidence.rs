@@ -233,6 +233,8 @@ async fn a_crash_is_only_green_if_it_cannot_have_lost_rows(mut harness: Harness)
         harness.until_true("the warning", is_explained).await;
         harness.command("verify").await;
         assert_eq!(harness.model().verification.as_ref().unwrap().doubt, Some(doubt));
+        assert!(has_symptom(harness.model(), Symptom::MayHaveLost));
+        harness.command("sql p INSERT INTO pets VALUES (3)").await;
         assert!(!has_symptom(harness.model(), Symptom::MayHaveLost));
     }
     harness.close().await;

@@ -7,7 +7,6 @@ use crate::cluster::messages::{Effect, OpOutput};
 use crate::cluster::nodes::sql_result::{SqlResult, summarize_result};
 use crate::cluster::nodes::topology::lab_identity_text;
 use crate::cluster::primaries::row_changes;
-use crate::cluster::work::crash::Crash;
 use crate::cluster::work::ledger::{WriteIds, count, format_first_ids, ids_difference, ids_union};
 use crate::cluster::work::loss_status::{ChangeLoss, Doubt, Loss};
 use crate::cluster::work::node_rows::ClusterReading;
@@ -279,7 +278,7 @@ fn add_other_losses(model: Model, verification: &mut Verification) {
             verification.doubt = Some(doubt);
         }
     }
-    if let Some(doubt) = model.crashes.iter().rev().find_map(Crash::doubt) {
+    if let Some((_, doubt)) = model.unverifiable_crash() {
         verification.are_changes_lossless = false;
         verification.doubt = Some(doubt);
     }

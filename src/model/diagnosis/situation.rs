@@ -36,7 +36,7 @@ pub enum Situation {
     /// The container engine hasn't answered since then, so everything else may be out of date.
     Stale(Stamp),
     Resetting,
-    /// These servers all accept writes, the lab's primary first.
+    /// These servers all run as primaries, the lab's primary first.
     SplitBrain(Vec<NodeName>),
     /// No server accepts the clients' writes. This one should, if any.
     NoPrimary(Option<NodeName>),
@@ -326,7 +326,7 @@ impl Model<'_> {
         own + earlier == verification.lost && (is_recent || earlier > 0)
     }
 
-    fn has_action_since(self, since: Stamp) -> bool {
+    pub(super) fn has_action_since(self, since: Stamp) -> bool {
         let is_action = |entry: &JournalEntry| {
             let EntryKind::Command(command) = &entry.kind else {
                 return false;

@@ -669,7 +669,7 @@ symptoms! {
         summary: "{node}'s crash may have lost rows",
         end: None,
         inspect: r#"psql -c "SHOW synchronous_commit" -c "SELECT relname FROM pg_class WHERE relpersistence = 'u'""#,
-        when: "in a sandbox, the primary has crashed with unlogged tables, or with commits that didn't wait for the disk, and you haven't run `verify` since",
+        when: "in a sandbox, the primary has crashed with unlogged tables, or with commits that didn't wait for the disk. It ends with your first action after `verify`",
     }
     HasLeft = "not subscribed" {
         level: Warning,

@@ -69,7 +69,7 @@ pub(crate) fn follow_crash(model: &mut ModelMut) -> Vec<Effect> {
 
 impl Crash {
     /// Why others than the lab's clients may have lost rows in it.
-    pub(crate) fn doubt(&self) -> Option<Doubt> {
+    fn doubt(&self) -> Option<Doubt> {
         if self.unlogged_tables.is_empty() {
             self.may_have_unflushed_commits.then_some(Doubt::UnflushedCommits)
         } else {
@@ -90,5 +90,11 @@ impl<'a> Model<'a> {
                 let of_clients = crash.may_have_unflushed_writes.then_some(Doubt::Unverified);
                 Some((crash, crash.doubt().or(of_clients)?))
             })
+    }
+
+    /// The last crash that may have lost rows which `verify` doesn't read.
+    pub(crate) fn unverifiable_crash(self) -> Option<(&'a Crash, Doubt)> {
+        let mut crashes = self.group.crashes.iter().rev();
+        crashes.find_map(|crash| Some((crash, crash.doubt()?)))
     }
 }

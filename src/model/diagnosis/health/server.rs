@@ -51,20 +51,33 @@ impl<'a> Model<'a> {
         }
     }
 
+    /// Like a failover's loss, what `verify` couldn't rule out stays on the screen until the next action.
     pub(super) fn check_crash(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
-        let Some((crash, doubt)) = self.unverified_crash().filter(|(crash, _)| crash.node == node.name) else {
+        let verification = self.current_verification();
+        let is_just_verified = verification.is_some_and(|verification| !self.has_action_since(verification.asked));
+        let (crash, command, advice) = match self.unverified_crash() {
+            None if is_just_verified => (
+                self.unverifiable_crash(),
+                None,
+                "`verify` doesn't read your rows, so check them yourself. Your next action ends this warning.",
+            ),
+            crash => (
+                crash,
+                Some(Command::VERIFY),
+                "`verify` counts the writes of the lab's clients.",
+            ),
+        };
+        let Some((crash, doubt)) = crash.filter(|(crash, _)| crash.node == node.name) else {
             return;
         };
-        let text = format!(
-            "It has recovered from a crash, and {}. `verify` counts the writes of the lab's clients, and ends this warning.",
-            doubt.describe()
-        );
+
+        let text = format!("It has recovered from a crash, and {}. {advice}", doubt.describe());
         let evidence = format!("at {}: automatic recovery in progress", crash.at.format_elapsed());
         let analysis = explained(CauseName::CrashRecovery, text).with_evidence([evidence]);
         found.push(Finding::new(
             node,
             Symptom::MayHaveLost,
-            analysis.in_the_lab(Some(Command::VERIFY)).into(),
+            analysis.in_the_lab(command).into(),
         ));
     }
 
