@@ -21,6 +21,7 @@ pub const LARGE_VALUE: &str = "(SELECT string_agg(md5(random()::text), '') FROM 
 const FIRST_LOAD_KEY: u32 = 1_000;
 
 /// What `pg_dump` prints, without what each server has for itself: sequence values, subscriptions and unlogged rows.
+/// It also leaves out the heartbeat and the markers of the lab's own comparisons, which are written at any time.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Dump {
     pub schema: Vec<String>,
@@ -237,7 +238,7 @@ impl Servers {
 /// By the container's own `pg_dump`, which has the server's version.
 async fn dump(container: String) -> Dump {
     let command = "pg_dump -h /replab/private --inserts --no-subscriptions --no-unlogged-table-data --exclude-table-data=replab.heartbeat \
-                   --exclude-table-data=replab.marker lab";
+                   --exclude-table-data=replab.marker --exclude-table-data=replab.passed lab";
     let options = CreateExecOptions {
         cmd: Some(command.split_whitespace().collect()),
         user: Some("postgres"),
