@@ -219,7 +219,7 @@ async fn a_standby_that_is_ahead_cannot_follow(mut harness: Harness) {
         .await
         .expect_err("its history is no part of its upstream's");
     harness.until_mentioned("requested timeline").await;
-    harness.assert_mentions_in(&failure_of("start s2"), "`why s2`");
+    harness.assert_mentions_in(&failure_of("start s2"), "`rejoin s2`");
     harness.command("rejoin s2").await;
     assert_standby_of(&mut harness, "s2", "s1").await;
     harness.until_psql("s2", ROWS, &new).await;
