@@ -442,9 +442,15 @@ async fn former_primary_that_has_run_again_puts_the_subscriptions_in_doubt() {
     harness.command("shell a1 pg_ctl stop").await;
     harness.psql("b", "INSERT INTO mine SELECT generate_series(1, 6)").await;
     harness.until_psql("a", "SELECT count(*) FROM mine", "6").await;
+    // Until a has confirmed the rows, b would send them to a1 as well.
+    let end = harness.psql("b", "SELECT pg_current_wal_lsn()").await;
+    let is_confirmed =
+        format!("SELECT confirmed_flush_lsn >= '{end}' FROM pg_replication_slots WHERE slot_name = 'b_to_a'");
+    harness.until_psql("b", &is_confirmed, "t").await;
     for command in ["stop a", "start a1", "rejoin a"] {
         harness.command(command).await;
     }
+    assert_eq!(harness.psql("a1", "SELECT count(*) FROM mine").await, "0");
     let is_found = |lab: &Lab| {
         lab.status()
             .losses

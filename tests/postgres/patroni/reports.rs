@@ -49,7 +49,9 @@ async fn issue_1539_system_id_mismatch(lab: &mut Harness) {
     let diagnosis = until_cause(lab, "s2", "patroni-other-cluster").await;
     assert!(diagnosis.evidence.concat().contains("belongs to a different cluster"));
 
-    shell(lab, "s2", &diagnosis.fix[0].script).await;
+    for line in &diagnosis.fix {
+        shell(lab, "s2", &line.script).await;
+    }
     lab.command(&diagnosis.lab_command.unwrap().to_string()).await;
     until(lab, "streaming = 2").await;
     assert_eq!(count_lost_soundly(lab).await, 0);
