@@ -267,6 +267,42 @@ fn commits_left_on_another_server_are_reported() {
 }
 
 #[test]
+fn silent_standby_does_not_hold_up_a_commit_that_it_has_confirmed() {
+    for rule in ["FIRST 2 (s1, s2)", "ANY 2 (s1, s2)"] {
+        let mut lab = Lab::live(2);
+        lab.observe_all(rule, &[]);
+        let state = if rule.starts_with("ANY") { "quorum" } else { "sync" };
+        // s1 has confirmed the WAL up to 100, and s2 up to 200.
+        let observe = |lab: &mut Lab, wal: u64, commits: Vec<WaitingCommit>| {
+            lab.wait_ms(1_000);
+            let p = Sample {
+                wal: Lsn(wal),
+                senders: vec![sender("s1", state, 100, 1), sender("s2", state, 200, 1)],
+                waiting: commits,
+                ..primary_with_rule(rule)
+            };
+            lab.observe("p", p);
+            lab.needs()
+        };
+
+        lab.command_ok("cut p s1");
+        assert_eq!(observe(&mut lab, 200, vec![waiting(1, 600)]), ("s1".into(), true));
+
+        // Later WAL, such as a checkpoint's, doesn't matter to the commit.
+        lab.command_ok("cut p s2");
+        assert_eq!(observe(&mut lab, 300, vec![waiting(1, 1_600)]), ("s1".into(), true));
+
+        let both = ("s1 and s2".into(), true);
+        assert_eq!(
+            observe(&mut lab, 400, vec![waiting(1, 900)]),
+            both,
+            "the client's next commit"
+        );
+        assert_eq!(observe(&mut lab, 400, vec![]), both);
+    }
+}
+
+#[test]
 fn commit_waits_only_for_required_standbys() {
     let needs = |rule: &str, standbys, faults: &[&str], silent: &[(&str, i64)], gone: &[&str]| {
         let mut lab = Lab::live(standbys);

@@ -220,6 +220,7 @@ fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) -> Vec<Effec
         timeline: last.timeline,
         wal: last.wal,
     });
+    node.note_waiting_commits(now, &sample);
     node.sampled_at = Some(now);
     let previous = node.sample.replace(sample);
     let was_reported = std::mem::take(&mut node.reported.unreachable);

@@ -75,6 +75,9 @@ pub struct Node {
     pub previous_position: Option<SampledPosition>,
     /// Bytes of WAL per second between the last three samples, the latest first.
     pub wal_rates: [u64; 2],
+    /// The end of its WAL when the latest of its waiting commits was first sampled. They all lie before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) waiting_wal_end: Option<Lsn>,
     /// When an operation last ended whose effect on this node, or on its links, only a new sample shows.
     pub last_action_at: Option<Stamp>,
     /// Since when it can't be sampled, and why.
@@ -165,6 +168,7 @@ impl Node {
             sampled_at: None,
             previous_position: None,
             wal_rates: [0; 2],
+            waiting_wal_end: None,
             last_action_at: None,
             unreachable: None,
             phase: None,

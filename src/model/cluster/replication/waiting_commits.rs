@@ -5,10 +5,11 @@
 
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::network::links::LinkEnd;
-use crate::cluster::nodes::sample::WaitingCommit;
+use crate::cluster::nodes::sample::{Sample, WaitingCommit};
 use crate::cluster::replication::sync_rule::{CandidateState, SyncCandidate, SyncRule};
+use crate::cluster::replication::wal_senders::has_name;
 use crate::vocabulary::text::{count_with_noun, singular_or_plural};
-use crate::{Group, Model, ModelMut, Node, NodeName};
+use crate::{Group, Model, ModelMut, Node, NodeName, Stamp};
 
 /// Every synchronous commit waits for a moment. A wait is long if it exceeds this, or if a fault holds the commit.
 const LONG_WAIT_US: u64 = 500_000;
@@ -90,6 +91,33 @@ impl WaitingCommit {
     }
 }
 
+impl Node {
+    /// Updates [`Node::waiting_wal_end`] for a sample that is about to replace the last one.
+    pub(crate) fn note_waiting_commits(&mut self, now: Stamp, next: &Sample) {
+        let interval_us = self
+            .sample_started_at()
+            .map_or(u64::MAX, |started| now.us_since(started));
+        let earlier = commits_still_waiting(self);
+        let was_waiting = |commit: &WaitingCommit| {
+            let was_listed = earlier.iter().any(|old| (old.pid, old.xid) == (commit.pid, commit.xid));
+            was_listed && commit.age_us.unsigned_abs() >= interval_us
+        };
+
+        if next.waiting.is_empty() {
+            self.waiting_wal_end = None;
+        } else if !next.waiting.iter().all(was_waiting) {
+            self.waiting_wal_end = Some(next.wal);
+        }
+    }
+
+    /// Whether the standby with this name has replayed all the commits that are waiting here.
+    fn is_confirmed_by(&self, standby: &str) -> bool {
+        let namesakes = self.senders().filter(|row| has_name(row, standby));
+        let replayed = namesakes.map(|row| row.replay).min().flatten();
+        self.waiting_wal_end.is_some_and(|end| replayed >= Some(end))
+    }
+}
+
 impl Group {
     /// The server that the clients write to: the primary, or another server that accepts writes, if `target` keeps them
     /// there.
@@ -134,15 +162,29 @@ impl Group {
 
 impl Model<'_> {
     /// The standbys that must confirm a commit now, on the server that the clients write to. If some that count hold
-    /// commits up, only those are named. If too few count, those that would have to connect are added.
+    /// commits up, only those are named. If too few count, those that would have to connect are added. A standby that
+    /// confirmed the waiting commits before it fell silent doesn't hold them up.
     pub fn required_standbys(self) -> RequiredStandbys {
+        let is_healthy = |candidate: &SyncCandidate| candidate.state == Some(CandidateState::Healthy);
+        let by_next_commit = self.required_standbys_if(is_healthy);
+        let server = self.write_target_node();
+        let Some(server) = server.filter(|server| by_next_commit.blocked && server.waiting_wal_end.is_some()) else {
+            return by_next_commit;
+        };
+
+        let has_confirmed = |candidate: &SyncCandidate| candidate.counts && server.is_confirmed_by(&candidate.name);
+        let by_waiting = self.required_standbys_if(|candidate| is_healthy(candidate) || has_confirmed(candidate));
+        if by_waiting.blocked { by_waiting } else { by_next_commit }
+    }
+
+    fn required_standbys_if(self, can_confirm: impl Fn(&SyncCandidate) -> bool) -> RequiredStandbys {
         let Some(rule) = self.write_target_rule().filter(SyncRule::is_on) else {
             return RequiredStandbys::default();
         };
 
         let k = rule.required_confirmations() as usize;
         let candidates = self.sync_candidates(&rule);
-        let answers = |c: &&SyncCandidate| c.state == Some(CandidateState::Healthy);
+        let answers = |c: &&SyncCandidate| can_confirm(c);
         let names = |all: Vec<&SyncCandidate>| all.into_iter().map(|c| c.name.clone()).collect();
         if let SyncRule::Any(..) = rule {
             let (healthy, others): (Vec<_>, Vec<_>) = candidates.iter().partition(answers);
