@@ -29,10 +29,13 @@ impl Sentences {
         }
     }
 
-    /// Appends further sentences, after a space.
+    /// Appends further sentences, after a space. A journal message may lack its full stop, and then gets one.
     pub(crate) fn then(mut self, next: impl Into<Self>) -> Self {
         let next = next.into();
         if !self.text.is_empty() && !next.text.is_empty() {
+            if self.text.ends_with(char::is_alphanumeric) {
+                self.text.push('.');
+            }
             self.text.push(' ');
         }
         self.text += &next.text;
@@ -79,5 +82,15 @@ mod tests {
         assert_eq!(all.text, "One. Two. Three. Four.");
         assert_eq!(all.clone().without(Spoiler::Prediction), "One. Three. Four.");
         assert_eq!(all.without(Spoiler::Cause), "One. Two. Four.");
+    }
+
+    #[test]
+    fn a_sentence_gets_its_full_stop_if_another_follows() {
+        assert_eq!(Sentences::from("s1 was removed").then("").text, "s1 was removed");
+        assert_eq!(
+            Sentences::from("s1 was removed").then("Two.").text,
+            "s1 was removed. Two."
+        );
+        assert_eq!(Sentences::from("On p:").then("Two.").text, "On p: Two.");
     }
 }
