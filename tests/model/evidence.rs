@@ -10,7 +10,7 @@ use std::fs;
 use ratatui::buffer::Cell;
 use replab_model::Lab;
 use replab_model::cluster::command::ShellLine;
-use replab_model::lessons::script::{HighlightTarget, Script, Step, StepKind};
+use replab_model::lessons::script::{HighlightTarget, Jump, Script, Step, StepKind};
 use replab_scenario::SHIPPED;
 use replab_scenario::course::BUILT_IN;
 use replab_ui::input::keys::Key;
@@ -212,6 +212,20 @@ fn nothing_names_the_standby_that_the_learner_must_find() {
         let screen = picture(&lab, &view(), size);
         assert!(!screen.contains("s1") && !screen.contains("s2"), "{screen}");
     }
+}
+
+#[test]
+fn a_jump_shows_no_goal_of_a_task_that_it_passes() {
+    let mut lab = stop_at(&read_along("08-sync-blocks"), |step| step.kind_name() == "task");
+    assert!(picture(&lab, &view(), SMALL).contains("○ "));
+
+    let script = lab.shared.script.as_mut().unwrap();
+    script.jump = Some(Jump {
+        to: script.steps.len() - 1,
+        reset: Some(Vec::new()),
+    });
+    let screen = picture(&lab, &view(), SMALL);
+    assert!(!screen.contains("○ "), "{screen}");
 }
 
 #[test]

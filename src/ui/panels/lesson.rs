@@ -376,6 +376,11 @@ fn quiz_choice_lines(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'
 
 /// The metrics that the text refers to, as they are now. Of a goal: what is reached, and what is still to be done.
 fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
+    // They would be those of the steps that a jump passes, below the text that it is heading for.
+    if script.is_fast_forwarding() {
+        return Vec::new();
+    }
+
     let theme = &view.theme;
     let mut items = Vec::new();
     if script.reread.is_none() {
