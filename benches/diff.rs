@@ -11,7 +11,7 @@ use replab::app::session::{LabSession, TICK};
 use replab_model::cluster::command::{Command, CommandOrigin, Rate};
 use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::{LabStage, Model};
+use replab_model::{LabModel, LabStage};
 use replab_pg::TemplateKey;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE};
 use replab_runtime::docker::DockerRuntime;
@@ -258,7 +258,7 @@ async fn compare(lab: &mut Lab) -> Run<()> {
 }
 
 /// Processes messages until the condition holds.
-async fn until(lab: &mut Lab, what: &str, so: impl Fn(Model) -> bool) -> Run<()> {
+async fn until(lab: &mut Lab, what: &str, so: impl Fn(LabModel) -> bool) -> Run<()> {
     let end = Instant::now() + LIMIT;
     let mut clock = interval(TICK);
     while !so(lab.lab.first_group()) {

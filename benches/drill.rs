@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use replab::app::session::LabSession;
 use replab_model::lessons::script::Script;
-use replab_model::{LabStage, Model};
+use replab_model::{LabModel, LabStage};
 use replab_runtime::process::Programs;
 use replab_scenario::Edition;
 
@@ -56,15 +56,15 @@ async fn drills(bench: &mut Bench) -> Run<()> {
 
 /// The milliseconds of the test, and of the restarts alone.
 async fn measure(lab: &mut LabSession, script: Script) -> Run<(f64, f64)> {
-    let is_testing = |model: Model| model.shared.lesson().is_some_and(Script::is_testing_repair);
+    let is_testing = |model: LabModel| model.lesson().is_some_and(Script::is_testing_repair);
     until(lab, "the lab", |model| model.shared.stage == LabStage::Live).await?;
-    lab.lab.shared.script = Some(script);
+    lab.lab.set_lesson(Some(script));
     until(lab, "the test", is_testing).await?;
 
     let began = Instant::now();
     until(lab, "the verdict", |model| !is_testing(model)).await?;
     let test_ms = ms(began);
-    if lab.lab.shared.lesson().map(Script::passed_and_failed_counts) != Some((1, 0)) {
+    if lab.lab.lesson().map(Script::passed_and_failed_counts) != Some((1, 0)) {
         return Err(format!("the solution has failed its test: {}", last_entry(lab)).into());
     }
 

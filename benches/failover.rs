@@ -16,7 +16,7 @@ use replab::app::session::{LabSession, TICK};
 use replab_model::cluster::command::{Command, CommandOrigin, LabCommand, Rate, WorkloadCommand};
 use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::{LabStage, Model, NodeName};
+use replab_model::{LabModel, LabStage, NodeName};
 use replab_pg::TemplateKey;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE, INSERT};
 use replab_runtime::process::{ProcessRuntime, Programs};
@@ -135,7 +135,7 @@ fn name(text: &str) -> NodeName {
 }
 
 /// Processes messages until the condition holds.
-async fn until(lab: &mut Lab, what: &str, so: impl Fn(Model) -> bool) -> Run<()> {
+async fn until(lab: &mut Lab, what: &str, so: impl Fn(LabModel) -> bool) -> Run<()> {
     let end = Instant::now() + LIMIT;
     let mut clock = interval(TICK);
     while !so(lab.lab.first_group()) {
@@ -219,7 +219,7 @@ impl Fixture {
             command(&format!("auto-failover on timeout {}s", TIMEOUT.as_secs()))?,
             CommandOrigin::User,
         )?;
-        let probed = |m: Model| m.nodes.iter().all(|n| m.detector.last_answered_at(&n.name).is_some());
+        let probed = |m: LabModel| m.nodes.iter().all(|n| m.detector.last_answered_at(&n.name).is_some());
         until(&mut lab, "the first probes", probed).await?;
         let began = Instant::now();
         for fault in faults {

@@ -13,7 +13,7 @@ use ratatui::text::Text;
 use replab_model::cluster::messages::Msg;
 use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
 use replab_model::cluster::work::ledger::{Ack, IdRange};
-use replab_model::{Lab, Lsn, Model, Stamp, update};
+use replab_model::{Lab, LabModel, Lsn, Stamp, update};
 use replab_ui::{ColourMode, Panel, Shade, View};
 
 use crate::common::{Bench, Goal, Run, Spread, ms};
@@ -154,7 +154,7 @@ fn text_of(screen: &Buffer) -> String {
 }
 
 /// What comes in before a frame: more than a real one, where a node is sampled four times a second.
-fn messages(model: Model, frame: u64) -> Vec<Msg> {
+fn messages(model: LabModel, frame: u64) -> Vec<Msg> {
     let samples = model.nodes.iter().filter_map(|node| {
         let mut sample = node.sample.clone()?;
         sample.wal = Lsn(sample.wal.0 + 4_096);

@@ -9,7 +9,7 @@ use replab_model::cluster::command::Rate;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::{LabStage, Model, Node};
+use replab_model::{LabModel, LabStage, Node};
 use replab_pg::TemplateKey;
 use replab_runtime::docker::{self, DockerRuntime, Engine, ImageChoice};
 use replab_runtime::owner;
@@ -29,7 +29,7 @@ struct Case {
     preparation: &'static [&'static str],
     commands: &'static [&'static str],
     /// Also gets the number of writes that were acknowledged since the commands began.
-    is_shown: fn(Model, u64) -> bool,
+    is_shown: fn(LabModel, u64) -> bool,
     limit_ms: f64,
 }
 
@@ -166,18 +166,18 @@ const CASES: [Case; 15] = [
     },
 ];
 
-fn has_cause(model: Model, cause: &str) -> bool {
+fn has_cause(model: LabModel, cause: &str) -> bool {
     model
         .problems()
         .iter()
         .any(|found| model.diagnose(found).cause.word() == cause)
 }
 
-fn link_of_s1(model: Model) -> Option<LinkStatus> {
+fn link_of_s1(model: LabModel) -> Option<LinkStatus> {
     Some(model.standby_status(model.node(&name("s1"))?).link)
 }
 
-fn all_stream(model: Model) -> bool {
+fn all_stream(model: LabModel) -> bool {
     let standbys = model.replication_status();
     standbys.len() == 2
         && standbys
@@ -236,7 +236,7 @@ async fn measure(lab: &mut LabSession, case: &Case) -> Run<f64> {
     for command in case.commands {
         execute(lab, command).await?;
     }
-    let is_shown = |model: Model| (case.is_shown)(model, model.ledger.counts().acked.saturating_sub(before));
+    let is_shown = |model: LabModel| (case.is_shown)(model, model.ledger.counts().acked.saturating_sub(before));
     until(lab, case.name, is_shown).await?;
     Ok(ms(began))
 }

@@ -5,7 +5,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_workload::{
     ReadPlan, ReaderPool, WriterConfig, Writers, spawn_read_metrics_forwarder, spawn_write_event_forwarder,
 };
@@ -112,12 +112,12 @@ async fn pgbench(p: &TestServer, args: &[&str]) -> Run<String> {
 }
 
 /// Reads a second, by the meters. The first metrics are of the log-ins.
-async fn counted(inbox: &mut mpsc::Receiver<Msg>) -> Run<f64> {
+async fn counted(inbox: &mut mpsc::Receiver<Event>) -> Run<f64> {
     let mut reads = 0;
     let mut began = None;
     let mut stale = 0;
-    while let Some(msg) = inbox.recv().await {
-        let Msg::Reads(pulse) = msg else { continue };
+    while let Some(event) = inbox.recv().await {
+        let Event::Reads(pulse) = event else { continue };
         let all: u64 = pulse.nodes.iter().map(|(_, tally)| tally.reads).sum();
         match began {
             None if all > 0 => began = Some(Instant::now()),

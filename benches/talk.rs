@@ -131,7 +131,7 @@ fn after_an_hour(bench: &mut Bench, dir: &Path) -> Run<()> {
     let mut backs = Vec::new();
     for round in 0..bench.rounds(ROUNDS) {
         let began = Instant::now();
-        let playing = lab.shared.lesson().ok_or("no lesson")?;
+        let playing = lab.lesson().ok_or("no lesson")?;
         let revision = replab_scenario::revision_between(playing, &parse(&round.to_string())?, false);
         let msg = Msg::Revise(Box::new(revision.ok_or("no change")?));
         saves.push(time_until_drawn(&mut lab, began, msg).0);

@@ -10,7 +10,7 @@ use replab::app::session::LabSession;
 use replab_model::cluster::failover::wal_counts::{WalRange, WalRequest};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::{LabStage, Lsn, Model};
+use replab_model::{LabModel, LabStage, Lsn};
 use replab_pg::TemplateKey;
 use replab_runtime::docker::DockerRuntime;
 use replab_runtime::process::Programs;
@@ -90,7 +90,7 @@ async fn measure(bench: &mut Bench, case: &str, lab: &mut LabSession, (count, ro
     let began = Instant::now();
     execute(lab, "failover").await?;
     bench.report(case, &format!("the failover took {:.0} ms", ms(began)));
-    let is_counted = |model: Model| {
+    let is_counted = |model: LabModel| {
         model
             .lost_transactions()
             .is_some_and(|lost| lost.rows() == count * rows)

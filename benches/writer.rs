@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use replab_model::cluster::messages::Event;
 use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan as Wanted};
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::{Stamp, update};
@@ -156,7 +157,7 @@ async fn ours(lab: &Lab, p: &TestServer, clients: u32, level: &str, first_client
 }
 
 /// Processes messages as the lab does and publishes the number of acknowledged writes.
-async fn update_ledger(mut inbox: mpsc::Receiver<Msg>, acked_tx: watch::Sender<u64>) -> replab_model::Lab {
+async fn update_ledger(mut inbox: mpsc::Receiver<Event>, acked_tx: watch::Sender<u64>) -> replab_model::Lab {
     let began = Instant::now();
     let mut model = replab_model::Lab::default();
     let opening = LabConfig {
@@ -174,7 +175,7 @@ async fn update_ledger(mut inbox: mpsc::Receiver<Msg>, acked_tx: watch::Sender<u
     };
     update(&mut model, Stamp(0), Msg::Open(Box::new(opening)));
 
-    while let Some(msg) = inbox.recv().await {
+    while let Some(msg) = inbox.recv().await.map(Msg::from) {
         update(
             &mut model,
             Stamp(u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX)),

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use replab_drive::Context;
 use replab_model::cluster::command::action::Action;
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::vocabulary::ids::OpId;
 use replab_pg::TemplateKey;
@@ -37,11 +37,11 @@ pub async fn drive(
     let ending = tokio::spawn(async move {
         let mut ended = None;
         let mut streaming = 0.0;
-        while let Some(msg) = inbox.recv().await {
-            match msg {
+        while let Some(event) = inbox.recv().await {
+            match event {
                 // A node has no phase any more once all that it must wait for is there: a standby, once it streams.
-                Msg::Phase(Some(_), text) if text.is_empty() => streaming = ms(began),
-                Msg::Done(_, outcome) => {
+                Event::Phase(Some(_), text) if text.is_empty() => streaming = ms(began),
+                Event::Done(_, outcome) => {
                     ended = Some(outcome.result);
                     break;
                 }

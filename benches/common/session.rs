@@ -7,7 +7,7 @@ use replab::app::session::LabSession;
 use replab_model::cluster::command::{Command, CommandOrigin};
 use replab_model::cluster::messages::{LabConfig, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::{Model, NodeName};
+use replab_model::{LabModel, NodeName};
 use replab_pg::TemplateKey;
 use replab_runtime::process::{ProcessRuntime, Programs};
 use replab_runtime::{AnyRuntime, Dirs, owner};
@@ -61,7 +61,7 @@ pub async fn execute(lab: &mut LabSession, text: &str) -> Run<()> {
     until(lab, text, |model| model.shared.ops.is_empty()).await
 }
 
-pub async fn until(lab: &mut LabSession, what: &str, holds: impl Fn(Model) -> bool) -> Run<()> {
+pub async fn until(lab: &mut LabSession, what: &str, holds: impl Fn(LabModel) -> bool) -> Run<()> {
     if lab.run_until(Some(LIMIT), |lab| holds(lab.first_group())).await {
         return Ok(());
     }

@@ -12,7 +12,7 @@ use replab_model::cluster::work::comparison::ComparisonTable;
 use replab_model::cluster::work::verdict::Verification;
 use replab_model::lessons::script::{Script, Step, StepKind, StepResult};
 use replab_model::vocabulary::text::{capitalize, escape_keeping_newlines, pluralize};
-use replab_model::{Lab, LabStage, Lsn, Model, Node, Shared, Stamp};
+use replab_model::{Lab, LabModel, LabStage, Lsn, Node, Stamp};
 use replab_report::Report;
 use replab_ui::class::Schedule;
 use replab_ui::class::agenda::Agenda;
@@ -89,9 +89,8 @@ impl RunMode {
 pub async fn run_lab_to_end(mut session: LabSession, mode: &RunMode, shutdown: &mut ShutdownSignal) -> Result<u8> {
     let mut printer = ProgressPrinter::new(mode);
     let to_the_end = async {
-        let is_over = |lab: &Lab| {
-            lab.first_group().abort_reason().is_some() || lab.shared.script.as_ref().is_some_and(Script::is_over)
-        };
+        let is_over =
+            |lab: &Lab| lab.first_group().abort_reason().is_some() || lab.script().is_some_and(Script::is_over);
         printer.run_and_print_until(&mut session, None, is_over).await?;
         verify_acknowledged_writes(&mut session, &mut printer).await
     };
@@ -103,7 +102,7 @@ pub async fn run_lab_to_end(mut session: LabSession, mode: &RunMode, shutdown: &
 
     let report = Report::from_lab(&session.lab);
     let output_result = printer
-        .print_new_progress(&session.lab.shared)
+        .print_new_progress(&session.lab)
         .and_then(|()| Ok(printer.print_final_summary(&session.lab, &report)?));
 
     // Errors are returned only after the lab is closed.
@@ -127,12 +126,7 @@ pub fn exit_code(report: &Report) -> u8 {
 /// the lesson would continue.
 pub async fn verify_for_reports(session: &mut LabSession, mode: &RunMode) -> Result<()> {
     let wants_report = mode.json || !mode.reports.is_empty();
-    let is_mid_lesson = session
-        .lab
-        .shared
-        .script
-        .as_ref()
-        .is_some_and(|script| !script.is_over());
+    let is_mid_lesson = session.lab.script().is_some_and(|script| !script.is_over());
     if !wants_report || is_mid_lesson || session.lab.shared.stage != LabStage::Live {
         return Ok(());
     }
@@ -174,7 +168,7 @@ async fn verify_acknowledged_writes(session: &mut LabSession, printer: &mut Prog
             .await?;
     }
 
-    let has_all_answers = |group: Model| {
+    let has_all_answers = |group: LabModel| {
         group.writer.has_recorded_writes_until(paused_at)
             && group.ledger.counts().pending == 0
             && primary_sampled_since(group, paused_at)
@@ -211,7 +205,7 @@ async fn verify_acknowledged_writes(session: &mut LabSession, printer: &mut Prog
 }
 
 /// Whether the primary was sampled at or after `since`. Also true if it doesn't respond, since no sample will come.
-fn primary_sampled_since(model: Model, since: Stamp) -> bool {
+fn primary_sampled_since(model: LabModel, since: Stamp) -> bool {
     model
         .primary_node()
         .is_none_or(|node| !node.is_responding() || node.sample_started_at().is_some_and(|started| started >= since))
@@ -219,7 +213,7 @@ fn primary_sampled_since(model: Model, since: Stamp) -> bool {
 
 /// Whether every direct standby streams and has replayed `written`, and no write is in flight. Standbys that stay
 /// behind on purpose aren't awaited.
-fn is_caught_up(model: Model, written: Option<Lsn>) -> bool {
+fn is_caught_up(model: LabModel, written: Option<Lsn>) -> bool {
     let has_replayed = |status: &StandbyStatus| {
         let [_sent, _written, _flushed, replayed] = status.stages;
         matches!(status.link, LinkStatus::Connected(_)) && replayed >= written
@@ -269,7 +263,7 @@ impl<'a> ProgressPrinter<'a> {
     ) -> Result<()> {
         let mut printed = Ok(());
         let print_and_check = |lab: &Lab| {
-            printed = self.print_new_progress(&lab.shared);
+            printed = self.print_new_progress(&lab);
             printed.is_err() || is_over(lab)
         };
         session.run_until(limit, print_and_check).await;
@@ -277,7 +271,7 @@ impl<'a> ProgressPrinter<'a> {
     }
 
     /// Prints what is new since the last call. For a lesson a closed pipe is an error: its output has no reader.
-    pub(super) fn print_new_progress(&mut self, lab: &Shared) -> Result<()> {
+    pub(super) fn print_new_progress(&mut self, lab: &Lab) -> Result<()> {
         if self.mode.is_silent() {
             return Ok(());
         }
@@ -292,14 +286,14 @@ impl<'a> ProgressPrinter<'a> {
         }
 
         let mut text = String::new();
-        if lab.phase != self.phase {
-            self.phase.clone_from(&lab.phase);
+        if lab.shared.phase != self.phase {
+            self.phase.clone_from(&lab.shared.phase);
             if !self.phase.is_empty() {
                 text.push_str(&format!("  {}\n", self.phase));
             }
         }
 
-        if let Some(script) = &lab.script {
+        if let Some(script) = lab.script() {
             for (step, result) in script.steps.iter().zip(&script.results).skip(self.printed_steps) {
                 self.append_journal_entries(lab, result.after, &mut text);
                 if let Some(name) = &step.chapter {
@@ -309,14 +303,14 @@ impl<'a> ProgressPrinter<'a> {
             }
         }
 
-        self.printed_steps = lab.script.as_ref().map_or(0, |script| script.results.len());
-        self.append_journal_entries(lab, lab.journal.total_entries_written(), &mut text);
+        self.printed_steps = lab.script().map_or(0, |script| script.results.len());
+        self.append_journal_entries(lab, lab.shared.journal.total_entries_written(), &mut text);
         for line in self.take_new_comparison_tables(lab) {
             text.push_str(&format!("{INDENT}{line}\n"));
         }
 
         let text = escape_keeping_newlines(&text);
-        if lab.script.is_some() {
+        if lab.script().is_some() {
             print_or_exit(&text)
         } else {
             Ok(print(&text)?)
@@ -324,12 +318,13 @@ impl<'a> ProgressPrinter<'a> {
     }
 
     /// The lines of the `compare` tables that were completed since the last call.
-    fn take_new_comparison_tables(&mut self, lab: &Shared) -> Vec<String> {
+    fn take_new_comparison_tables(&mut self, lab: &Lab) -> Vec<String> {
         let is_running = |table: &ComparisonTable| {
             let command = Some(CompareCommand(table.subject).into());
-            lab.ops.values().any(|op| op.command == command)
+            lab.shared.ops.values().any(|op| op.command == command)
         };
         let complete: Vec<ComparisonTable> = lab
+            .shared
             .comparisons
             .iter()
             .filter(|table| !is_running(table))
@@ -346,10 +341,11 @@ impl<'a> ProgressPrinter<'a> {
     }
 
     /// Appends the journal entries that are not printed yet, up to a total of `until` entries.
-    fn append_journal_entries(&mut self, lab: &Shared, until: usize, text: &mut String) {
+    fn append_journal_entries(&mut self, lab: &Lab, until: usize, text: &mut String) {
         let count = until.saturating_sub(self.printed_entries);
         text.extend(
-            lab.journal
+            lab.shared
+                .journal
                 .entries_since(self.printed_entries)
                 .take(count)
                 .map(journal_line),
@@ -372,7 +368,7 @@ impl<'a> ProgressPrinter<'a> {
             .zip(report.group_reports())
             .map(|(model, report)| group_summary(model, report))
             .collect();
-        if lab.shared.script.is_some() && lab.group_count() > 1 {
+        if lab.script().is_some() && lab.group_count() > 1 {
             text.push_str(&format!("\n{}", format_check_counts(report)));
         }
 
@@ -390,7 +386,7 @@ impl<'a> ProgressPrinter<'a> {
 }
 
 /// The final summary of one group's writes.
-fn group_summary(model: Model, report: &Report) -> String {
+fn group_summary(model: LabModel, report: &Report) -> String {
     let heading = report
         .group
         .as_ref()
@@ -430,7 +426,7 @@ fn group_summary(model: Model, report: &Report) -> String {
         text.push_str(&format!("{}\n", capitalize(&lost)));
     }
 
-    if model.shared.script.is_some() && model.group_name.is_none() {
+    if model.script().is_some() && model.group_name.is_none() {
         text.push_str(&format_check_counts(report));
     }
 

@@ -48,7 +48,7 @@ pub fn render_recording_page(
     let (player, lab) = render_player_fragment(index, bytes, size, shades, &Host::File)?;
     Ok(html::page(
         &title(index),
-        lab.shared.lesson().map_or("", |script| &script.summary),
+        lab.lesson().map_or("", |script| &script.summary),
         player,
     ))
 }
@@ -84,7 +84,7 @@ pub(super) fn render_player_fragment(
             tick = Stamp(tick.0 + frame_ms * 1_000);
         }
         if let Msg::Revise(revision) = &entry.msg
-            && lab.shared.lesson().is_some_and(|script| revision.fits(script))
+            && lab.lesson().is_some_and(|script| revision.fits(script))
         {
             capture.follow_revision(revision);
         }
@@ -97,16 +97,16 @@ pub(super) fn render_player_fragment(
 
     let (pause_points, animation) = capture.finish(&lab);
     let animation = compress_to_base64(&animation.to_string())?;
-    let player = html::recording_player_markup(&pause_points, lab.shared.lesson(), host, &animation);
+    let player = html::recording_player_markup(&pause_points, lab.lesson(), host, &animation);
     Ok((player, lab))
 }
 
 /// The lab after a message, had the lesson waited at its next text. Without a reader, the action after that text starts
 /// at once, and may be the answer to a question or the solution of a task.
 fn as_seen_by_a_reader(mut lab: Lab, at: Stamp, msg: Msg) -> Lab {
-    if let Some(script) = &mut lab.shared.script {
+    lab.edit_lesson(|script| {
         script.interactive = true;
-    }
+    });
     update(&mut lab, at, msg);
     lab
 }

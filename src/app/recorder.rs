@@ -195,7 +195,7 @@ impl Recorder {
         }
 
         if self.chunk.is_empty() {
-            self.index.update_marks(&before.shared);
+            self.index.update_marks(&before);
             self.index.start_chunk(before);
         }
 

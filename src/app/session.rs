@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use color_eyre::eyre::{Result, WrapErr, eyre};
 use replab_drive::{Context, RoleHolders};
 use replab_model::cluster::command::{Command, CommandOrigin, WhyCommand};
+use replab_model::cluster::messages::Event;
 use replab_model::cluster::messages::{Effect, LabConfig, Msg, Playback, WriterPlan};
 use replab_model::cluster::nodes::sample::Observation;
 use replab_model::cluster::patroni::Patroni;
@@ -80,7 +81,7 @@ pub struct LabSession {
     pub text_screens: TextScreens,
     /// State shared by all of the lab's tasks.
     pub context: Arc<Context>,
-    inbox: mpsc::Receiver<Msg>,
+    inbox: mpsc::Receiver<Event>,
     started: Instant,
     /// When the last message arrived.
     last_message_at: Stamp,
@@ -181,7 +182,7 @@ impl LabSession {
 
     /// Opens the lab's control socket in this directory.
     pub fn open_control_socket(&mut self, dir: &Path) -> Result<()> {
-        let description = match self.lab.shared.lesson() {
+        let description = match self.lab.lesson() {
             Some(script) if SHIPPED.iter().any(|(name, _)| *name == script.name) => {
                 format!("lesson {}", &script.name[..2])
             }
@@ -223,7 +224,7 @@ impl LabSession {
     /// Whether the user has to agree before a shell may run.
     pub fn needs_shell_consent(&self) -> bool {
         let is_untrusted = |lesson: &Script| lesson.limits_learner_sql && !lesson.has_consent;
-        !self.has_shell_consent && self.lab.shared.lesson().is_some_and(is_untrusted)
+        !self.has_shell_consent && self.lab.lesson().is_some_and(is_untrusted)
     }
 
     /// The time since the lab started.
@@ -257,7 +258,7 @@ impl LabSession {
         let inputs = self.context.shell_activity.input_count();
         let has_typed = std::mem::replace(&mut self.shell_inputs, inputs) != inputs;
         let is_first = |script: &Script| script.is_learners_turn() && !script.goal.has_learner_input;
-        if has_typed && self.lab.shared.script.as_ref().is_some_and(is_first) {
+        if has_typed && self.lab.script().is_some_and(is_first) {
             self.record_and_apply_message(at, Msg::ShellTyping);
         }
     }
@@ -271,15 +272,10 @@ impl LabSession {
 
         let activity = &self.context.shell_activity;
         let has_changed = activity.take_change();
-        let Some(script) = self
-            .lab
-            .shared
-            .lesson()
-            .filter(|script| !script.experiments().is_empty())
-        else {
+        let Some(script) = self.lab.lesson().filter(|script| !script.experiments().is_empty()) else {
             let open_node = activity.open_node();
             let is_news = has_changed || open_node.is_some() != self.lab.shared.other_writers.has_open_shell;
-            if is_news && self.lab.shared.script.is_none() {
+            if is_news && self.lab.script().is_none() {
                 self.record_and_apply_message(at, Msg::ShellActivity(open_node));
             }
             return;
@@ -373,7 +369,7 @@ impl LabSession {
     /// Sends the presenter's notes to the programs that follow them.
     fn send_presenter_notes(&self) {
         let Some(socket) = &self.socket else { return };
-        let mut notes = Notes::for_running_lesson(&self.lab.shared);
+        let mut notes = Notes::for_running_lesson(&self.lab);
         if let Some(notes) = &mut notes
             && let Some(projector) = &self.projector
         {
@@ -384,7 +380,7 @@ impl LabSession {
         if let Some(class) = self.classroom.class_status()
             && let Some(notes) = &mut notes
         {
-            let script = self.lab.shared.script.as_ref();
+            let script = self.lab.script();
             let vote = script.and_then(|script| class.describe_votes(script));
             notes.audience = std::iter::once(class.attendance_summary())
                 .chain(vote)
@@ -486,8 +482,7 @@ impl LabSession {
             Effect::StoreFull(is_full) => self.context.set_store_full(is_full),
             Effect::Verify => {
                 let context = Arc::clone(&self.context);
-                let msg = Msg::Command(Command::VERIFY, CommandOrigin::Lab);
-                tokio::spawn(async move { context.send_to_model(msg).await });
+                tokio::spawn(async move { context.send_to_model(Event::VerifyDue).await });
             }
             Effect::CloseSql => replab_drive::close_all_sessions(&self.context),
             Effect::Answer(number, answer) => {
@@ -540,18 +535,19 @@ impl LabSession {
     /// without delay.
     pub async fn handle_next_messages(&mut self) -> bool {
         const BATCH_SIZE: usize = 256;
-        let mut messages = Vec::with_capacity(BATCH_SIZE);
+        let mut events = Vec::with_capacity(BATCH_SIZE);
         tokio::select! {
             // The inbox never closes: `self.context` has a sender.
-            _ = self.inbox.recv_many(&mut messages, BATCH_SIZE) => {}
+            _ = self.inbox.recv_many(&mut events, BATCH_SIZE) => {}
             Some(request) = async { self.socket.as_mut()?.next_request().await } => {
                 self.serve_socket_request(request);
                 return true;
             }
         }
 
-        let is_notable = messages.iter().any(|msg| !msg.can_delay_redraw());
-        for msg in messages {
+        let mut is_notable = false;
+        for msg in events.into_iter().map(Msg::from) {
+            is_notable |= !msg.can_delay_redraw();
             self.handle_message(msg);
         }
         is_notable
@@ -595,7 +591,7 @@ impl LabSession {
             SocketAction::Env => match socket.write_passfile(&self.context.application_passfile_text()) {
                 Ok(path) => {
                     // Like a shell, a program with the servers' addresses may change the cluster unseen.
-                    let lesson = self.lab.shared.lesson();
+                    let lesson = self.lab.lesson();
                     if lesson.is_some_and(|script| script.allows_detour() && !script.learner_acted) {
                         self.handle_message(Msg::ShellOpened);
                     }
@@ -638,7 +634,7 @@ impl LabSession {
             },
             SocketAction::Play(control) => request.answer(self.control_lesson(control)),
             SocketAction::Answer(index) => {
-                let script = self.lab.shared.script.as_ref();
+                let script = self.lab.script();
                 let position = script.map_or(index, |script| script.shown_position_of_choice(index));
                 request.answer(self.control_lesson(Playback::Answer(position)));
             }
@@ -646,9 +642,9 @@ impl LabSession {
     }
 
     fn control_lesson(&mut self, control: Playback) -> Reply {
-        let before = self.lab.shared.script.clone();
+        let before = self.lab.script().cloned();
         self.handle_message(Msg::Play(control));
-        if self.lab.shared.script == before {
+        if self.lab.script() == before.as_ref() {
             Reply::failed("no lesson accepts that now")
         } else {
             Reply::empty_success()
@@ -703,7 +699,7 @@ impl LabSession {
         loop {
             tokio::select! {
                 done = &mut closing => return done.wrap_err("closing the lab")?.map_err(|why| eyre!("{why}")),
-                Some(msg) = self.inbox.recv() => self.handle_message(msg),
+                Some(event) = self.inbox.recv() => self.handle_message(event.into()),
             }
         }
     }

@@ -16,15 +16,13 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(super) use address::ShortPath;
-pub(super) use directory::{KIND, list_reachable_labs, list_socket_leftovers, remove_stale_socket};
 use replab_model::cluster::command::Command;
 use replab_model::cluster::journal::Actor;
 use replab_model::cluster::messages::Playback;
-use replab_model::cluster::work::trace::TraceReport;
+use replab_model::cluster::work::trace_report::TraceReport;
 use replab_model::cluster::work::verdict::Verdict;
 use replab_model::diagnosis::status::ClusterStatus;
-use replab_model::{Lab, Model, OpId, Shared, Stamp};
+use replab_model::{Lab, LabModel, OpId, Shared, Stamp};
 use replab_runtime::{Shell, ShellOutput, owner};
 use replab_ui::class::notes::Notes;
 use replab_ui::input::keys::{self, KeyInput};
@@ -32,7 +30,6 @@ use replab_ui::panels::terminal::Program;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-pub(super) use shell::{ShellRequest, open_requested_shell};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::net::{UnixListener, UnixStream};
@@ -41,6 +38,10 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::app::{files, print};
+
+pub(super) use address::ShortPath;
+pub(super) use directory::{KIND, list_reachable_labs, list_socket_leftovers, remove_stale_socket};
+pub(super) use shell::{ShellRequest, open_requested_shell};
 
 /// The version of the protocol.
 pub(super) const VERSION: u64 = 1;
@@ -428,7 +429,7 @@ fn build_command_reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
     let (_, command) = waiting.command.split_group();
     let is_trace = error.is_none() && command.facts().traces;
     let trace = match lab.shared.traces.last() {
-        Some(trace) if is_trace => Some(Box::new(trace.report(lab.shared.now))),
+        Some(trace) if is_trace => Some(Box::new(TraceReport::of(trace, lab.shared.now))),
         _ => None,
     };
 
@@ -444,7 +445,7 @@ fn build_command_reply(lab: &Lab, waiting: &PendingCommand) -> Reply {
 
 /// The error of a `verify` command that found a violated durability guarantee, or has no verdict. None for any other
 /// command.
-fn verification_error(model: Model, command: &Command) -> Option<String> {
+fn verification_error(model: LabModel, command: &Command) -> Option<String> {
     if *command != Command::VERIFY {
         return None;
     }

@@ -102,7 +102,7 @@ fn prepare_view(view: &mut View, lab: &Lab, mode: &RunMode, course: &Course) -> 
     view.keep = mode.keep;
     view.class.clone_from(&mode.class);
     view.agenda.clone_from(&mode.agenda);
-    if let Some(script) = lab.shared.lesson() {
+    if let Some(script) = lab.lesson() {
         if script.hand_in.is_some() {
             view.attempt_rule = Some(describe_attempt_rule(course));
             view.hands_in_automatically = mode.hands_in_automatically;
@@ -147,13 +147,13 @@ pub(super) async fn show_lab_until_quit(
     let mut clock = idle_mode.interval(TICK);
     let mut drawn_at = Instant::now();
     let mut next_frame_at = drawn_at;
-    let mut progress = ProgressTracker::new(&live.session.lab.shared, &course);
-    let next_in_course = match live.session.lab.shared.lesson() {
+    let mut progress = ProgressTracker::new(&live.session.lab, &course);
+    let next_in_course = match live.session.lab.lesson() {
         Some(script) => NextLesson::in_course(&course, script, mode.on_core_path),
         None => NextLesson::default(),
     };
     // A class follows its own plan.
-    let mut bookmark_to_offer = match live.session.lab.shared.lesson() {
+    let mut bookmark_to_offer = match live.session.lab.lesson() {
         Some(script) if mode.class.is_none() => bookmark_to_resume(script, &course),
         _ => None,
     };
@@ -200,7 +200,7 @@ pub(super) async fn show_lab_until_quit(
         }
 
         let overlay = live.screen.view.overlay_name();
-        let can_reload = live.session.lab.shared.lesson().is_some_and(Script::accepts_revision);
+        let can_reload = live.session.lab.lesson().is_some_and(Script::accepts_revision);
         let input = match live.session.sync_overlay_take_remote_key(overlay) {
             Some(input) => live.screen.route_remote_input(input),
             None => tokio::select! {
@@ -257,7 +257,7 @@ impl LiveScreen<'_> {
     }
 
     fn update_next_lesson(&mut self, course: &Course, progress: &ProgressTracker, next_in_course: &NextLesson) {
-        let Some(script) = self.session.lab.shared.lesson() else {
+        let Some(script) = self.session.lab.lesson() else {
             return;
         };
         self.screen.view.next_lesson = match self.session.classroom.planned_lesson_after(script, course) {
@@ -269,7 +269,7 @@ impl LiveScreen<'_> {
 
     /// `from` was validated, but the lesson may have other texts on this version of PostgreSQL.
     fn start_at(&mut self, from: &str) {
-        let Some(script) = &self.session.lab.shared.script else {
+        let Some(script) = self.session.lab.script() else {
             return;
         };
         match replab_scenario::step_to_start_at(script, from) {
@@ -281,7 +281,7 @@ impl LiveScreen<'_> {
     fn reload(&mut self, saved: Saved) {
         self.screen.view.file_error = saved.as_ref().err().cloned();
         let Ok(saved) = saved else { return };
-        let playing = self.session.lab.shared.lesson();
+        let playing = self.session.lab.lesson();
         let Some(revision) = playing.and_then(|playing| revision_between(playing, &saved.script, saved.needs_new_lab))
         else {
             return;
@@ -298,7 +298,7 @@ impl LiveScreen<'_> {
                 recorder.flush();
             }
         };
-        if let Some(warning) = progress.record_position(&self.session.lab.shared, course, flush_recording) {
+        if let Some(warning) = progress.record_position(&self.session.lab, course, flush_recording) {
             self.screen.view.show_toast(Tone::Warn, warning);
         }
         self.screen.view.saved_progress = progress.status;
@@ -310,7 +310,7 @@ impl LiveScreen<'_> {
     /// The class's next lesson, once autoplay has finished this one and the presenter isn't looking at something else.
     fn next_lesson_in_autoplay(&self) -> Option<String> {
         let view = &self.screen.view;
-        let script = self.session.lab.shared.script.as_ref()?;
+        let script = self.session.lab.script()?;
         let has_finished = script.is_over() && script.results.iter().all(|result| result.ok);
         let is_unattended = script.autoplay_since.is_some() && view.windows.is_empty() && self.past.is_none();
         if !has_finished || !is_unattended {
@@ -461,7 +461,7 @@ pub(super) async fn show_recording(
     screen.view.keep_latest_incidents(end);
     let mut playhead = Playhead::paused_at(index, source, Stamp(0)).map_err(unreadable_recording_error)?;
     // A headless run didn't stop at its texts, so nobody could read them.
-    let is_for_reader = end.shared.lesson().is_none_or(|script| script.interactive);
+    let is_for_reader = end.lesson().is_none_or(|script| script.interactive);
     let start = if is_for_reader || index.texts.is_empty() {
         Seek::Play
     } else {

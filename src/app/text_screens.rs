@@ -16,7 +16,7 @@ pub struct TextScreens {
 impl TextScreens {
     /// Call this after each message. It copies the lab when a text appears, and again when its screen is up to date.
     pub fn follow(&mut self, lab: &Lab) {
-        let screen = lab.shared.script.as_ref().and_then(|script| script.text_screen);
+        let screen = lab.script().and_then(|script| script.text_screen);
         if screen.is_some_and(|screen| self.copied != Some((screen.since, screen.is_up_to_date))) {
             self.copy(lab);
         }
@@ -24,7 +24,7 @@ impl TextScreens {
 
     /// Copies the lab if it still fits its text. Call this before the user moves on, to keep what they saw last.
     pub fn copy(&mut self, lab: &Lab) {
-        let Some(script) = &lab.shared.script else { return };
+        let Some(script) = lab.script() else { return };
         let Some(screen) = script.text_screen.filter(|screen| screen.is_undisturbed) else {
             return;
         };
@@ -43,7 +43,7 @@ impl TextScreens {
 
     /// The lab for the screen: the live one, unless the user has gone back to an earlier text.
     pub fn shown<'a>(&self, live: &'a Lab) -> Cow<'a, Lab> {
-        let script = live.shared.script.as_ref();
+        let script = live.script();
         let moment = script.and_then(|script| script.moment_of_text(script.reread?));
         match moment.and_then(|moment| self.labs.get(&moment.since)) {
             Some(earlier) => Cow::Owned(live.with_earlier_screen(earlier.clone())),

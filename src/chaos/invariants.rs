@@ -8,10 +8,10 @@
 //! - All nodes have the same rows: "streaming" alone proves nothing.
 
 use replab_model::cluster::work::verdict::Verdict;
-use replab_model::{Model, Stamp};
+use replab_model::{LabModel, Stamp};
 
 /// The violations found by the verification requested at `since`; empty if there are none.
-pub fn violations(model: Model, since: Stamp) -> Vec<String> {
+pub fn violations(model: LabModel, since: Stamp) -> Vec<String> {
     let Some(verification) = model
         .verification
         .as_ref()

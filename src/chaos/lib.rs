@@ -19,7 +19,7 @@ use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::replication::sync_rule::SyncRule;
 use replab_model::vocabulary::rng::SeededRng;
 use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::{Model, NodeName};
+use replab_model::{LabModel, NodeName};
 
 /// Commits at these levels wait for standbys, so they can violate a durability guarantee. They are chosen twice as
 /// often as the others.
@@ -61,7 +61,7 @@ pub struct NodeRoles {
 
 impl NodeRoles {
     /// The roles in this model; None without a primary.
-    pub fn from_model(model: Model) -> Option<Self> {
+    pub fn from_model(model: LabModel) -> Option<Self> {
         let primary = model.primary.clone()?;
         let standbys = model.node_names().filter(|n| **n != primary).cloned().collect();
         Some(Self { primary, standbys })

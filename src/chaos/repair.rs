@@ -4,14 +4,14 @@ use replab_model::cluster::command::{Command, HandoverCommand, MemberCommand, Pr
 use replab_model::cluster::nodes::sample::Role;
 use replab_model::cluster::replication::status::LinkStatus;
 use replab_model::vocabulary::terms::Stream;
-use replab_model::{Fault, LabStage, Model, Node, NodeName, Op, Stamp};
+use replab_model::{Fault, LabModel, LabStage, Node, NodeName, Op, Stamp};
 
 /// A standby that isn't streaming this long after the last command won't recover on its own and must rejoin.
 pub const STUCK_MS: u64 = 2_500;
 
 /// The next command, or None to wait. `ms_since_last_command` is the time since the last command ran. Call again when
 /// the command has finished.
-pub fn next_repair_command(model: Model, ms_since_last_command: u64) -> Option<Command> {
+pub fn next_repair_command(model: LabModel, ms_since_last_command: u64) -> Option<Command> {
     if model.shared.stage != LabStage::Live || model.shared.ops.values().any(|op| !may_run_in_background(model, op)) {
         return None;
     }
@@ -32,7 +32,7 @@ pub fn next_repair_command(model: Model, ms_since_last_command: u64) -> Option<C
 
 /// Whether other nodes can be repaired during `op`. They can while a standby starts or rejoins, but not while that
 /// command is still deferred, so that no node gets two commands.
-pub fn may_run_in_background(model: Model, op: &Op) -> bool {
+pub fn may_run_in_background(model: LabModel, op: &Op) -> bool {
     let is_primary = |node: &NodeName| model.primary.as_ref() == Some(node);
     let rejoins = |command: &Command| {
         let facts = command.facts();
@@ -45,7 +45,7 @@ pub fn may_run_in_background(model: Model, op: &Op) -> bool {
 }
 
 /// Whether `heal` should undo this fault. A former primary that is down stays as it is.
-fn should_heal_fault(model: Model, fault: &Fault) -> bool {
+fn should_heal_fault(model: LabModel, fault: &Fault) -> bool {
     match fault {
         Fault::Rival(_) | Fault::AtRecoveryTarget(_) => false,
         Fault::Down(name) if model.pending_start_of(name).is_some() => false,
@@ -64,7 +64,7 @@ fn should_heal_fault(model: Model, fault: &Fault) -> bool {
 
 /// The command that brings a node closer to streaming from the primary; None if it streams, or may still do so.
 fn repair_command_for_node(
-    model: Model,
+    model: LabModel,
     node: &Node,
     primary: &NodeName,
     ms_since_last_command: u64,
@@ -94,13 +94,13 @@ fn repair_command_for_node(
     Some(command.into())
 }
 
-fn is_streaming(model: Model, node: &Node) -> bool {
+fn is_streaming(model: LabModel, node: &Node) -> bool {
     model.standby_status(node).link == LinkStatus::Connected(Stream::Streaming)
 }
 
 /// An error unless the lab is healthy in samples started after `since`: no fault, and every node responds and streams
 /// on the primary's timeline.
-pub fn check_healthy(model: Model, since: Stamp) -> Result<(), String> {
+pub fn check_healthy(model: LabModel, since: Stamp) -> Result<(), String> {
     if let Some(op) = model.shared.ops.values().next() {
         let what = op
             .command
@@ -151,7 +151,7 @@ pub fn check_healthy(model: Model, since: Stamp) -> Result<(), String> {
     Ok(())
 }
 
-fn describe_link(model: Model, node: &Node) -> String {
+fn describe_link(model: LabModel, node: &Node) -> String {
     match model.standby_status(node).link {
         LinkStatus::Connected(state) => state.to_string(),
         LinkStatus::LastKnown { state, ms } => format!("last known as {state} {ms} ms ago"),
@@ -163,7 +163,7 @@ fn describe_link(model: Model, node: &Node) -> String {
 
 /// An error unless, in samples started after `since`, the lab is healthy, no write is in flight, and every standby has
 /// replayed everything.
-pub fn check_caught_up(model: Model, since: Stamp) -> Result<(), String> {
+pub fn check_caught_up(model: LabModel, since: Stamp) -> Result<(), String> {
     check_healthy(model, since)?;
     let pending = model.ledger.counts().pending;
     if pending > 0 {

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
 use futures_util::future::join_all;
-use replab_model::cluster::command::ShellCommand;
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_model::cluster::nodes::sample::{NodeObservation, Observation, Sample};
 use replab_model::cluster::work::comparison::{BenchTarget, ComparisonSubject};
 use replab_model::vocabulary::error_report::ErrorReport;
 use replab_model::vocabulary::passwords;
+use replab_model::vocabulary::text::summarize_output;
 use replab_model::{NodeName, OpId, Stamp, lock_ignoring_poison};
 use replab_observe::addresses::AddressBook;
 use replab_observe::idle::IdleMode;
@@ -59,7 +59,7 @@ pub struct Context {
     pub passwords: Passwords,
     pub key: TemplateKey,
     /// Sends messages to the model.
-    pub out: mpsc::Sender<Msg>,
+    pub out: mpsc::Sender<Event>,
     /// Cancelled when the lab ends: all its tasks end then.
     pub shutdown: CancellationToken,
     pub idle_mode: IdleMode,
@@ -103,7 +103,7 @@ pub(super) struct Cluster {
 
 impl Context {
     /// A lab without nodes.
-    pub fn new(runtime: AnyRuntime, id: String, key: TemplateKey, out: mpsc::Sender<Msg>) -> std::io::Result<Self> {
+    pub fn new(runtime: AnyRuntime, id: String, key: TemplateKey, out: mpsc::Sender<Event>) -> std::io::Result<Self> {
         Ok(Self {
             runtime,
             id,
@@ -235,20 +235,20 @@ impl Context {
     }
 
     /// Sends a message to the model. When nothing receives it any more, the lab ends.
-    pub async fn send_to_model(&self, msg: Msg) {
-        if self.out.send(msg).await.is_err() {
+    pub async fn send_to_model(&self, event: Event) {
+        if self.out.send(event).await.is_err() {
             self.shutdown.cancel();
         }
     }
 
     pub(super) async fn report_observation(&self, node: &NodeName, observation: NodeObservation) {
-        self.send_to_model(Msg::Observed(Observation::Node(node.clone(), observation)))
+        self.send_to_model(Event::Observed(Observation::Node(node.clone(), observation)))
             .await;
     }
 
     /// Shows what is being done to a node. An empty text clears it.
     pub(super) async fn show_node_activity(&self, node: &NodeName, text: &str) {
-        self.send_to_model(Msg::Phase(Some(node.clone()), text.to_owned()))
+        self.send_to_model(Event::Phase(Some(node.clone()), text.to_owned()))
             .await;
     }
 
@@ -283,7 +283,7 @@ pub enum Failure {
     #[error("{0}")]
     BrokenStandby(String),
     /// A program has failed for this reason, after it has printed these last lines.
-    #[error("{why}: {}", ShellCommand::summarize_output(printed))]
+    #[error("{why}: {}", summarize_output(printed))]
     Program { why: String, printed: String },
     /// A call to a server failed.
     #[error(transparent)]

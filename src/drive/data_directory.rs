@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join4;
 use replab_model::NodeName;
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_model::cluster::nodes::data_directory::DataDirectory;
 use replab_model::cluster::nodes::sample::{NodeObservation, Observation};
 use replab_pg::control::parse_backup_label;
@@ -33,7 +33,7 @@ pub(crate) async fn watch(lab: Arc<Context>, node: NodeName) {
         if let Some(directory) = directory.filter(|directory| reported.as_ref() != Some(directory)) {
             reported = Some(directory.clone());
             let observation = Observation::Node(node.clone(), NodeObservation::Directory(directory));
-            lab.send_to_model(Msg::Observed(observation)).await;
+            lab.send_to_model(Event::Observed(observation)).await;
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::lessons::script::{GoalQuery, QueryRun};
 use replab_pg::console::{Privileges, QueryLimits};
@@ -39,7 +39,7 @@ async fn report(lab: &Context, run: QueryRun, answer: impl Future<Output = Resul
     tokio::select! {
         answer = answer => {
             let answer = answer.map_err(|failure| failure.to_string());
-            lab.send_to_model(Msg::Queried(run, answer)).await;
+            lab.send_to_model(Event::Queried(run, answer)).await;
         }
         () = lab.shutdown.cancelled() => {}
     }

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join, try_join_all};
-use replab_model::cluster::messages::{Msg, OpOutput, Platform};
+use replab_model::cluster::messages::{Event, OpOutput, Platform};
 use replab_model::cluster::network::regions::Regions;
 use replab_model::cluster::nodes::limits::ORIGINS;
 use replab_model::cluster::nodes::topology::Topology;
@@ -162,7 +162,7 @@ async fn prepare_templates(lab: &Arc<Context>, topology: &Topology) -> Result<()
     let listener = Arc::clone(lab);
     let showing = tokio::spawn(async move {
         while let Some(text) = phases.recv().await {
-            listener.send_to_model(Msg::Phase(None, text)).await;
+            listener.send_to_model(Event::Phase(None, text)).await;
         }
     });
 

@@ -1,5 +1,5 @@
 //! Executes actions: each [`Action`] becomes calls of the runtime, the relays and the servers, and ends in one
-//! [`Msg::Done`].
+//! [`Event::Done`].
 //!
 //! Each family in `model/commands` has a module of the same name here.
 
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use replab_model::OpId;
 use replab_model::cluster::command::action::Action;
-use replab_model::cluster::messages::{Msg, OpOutcome, OpOutput};
+use replab_model::cluster::messages::{Event, OpOutcome, OpOutput};
 use replab_model::vocabulary::error_report::ErrorReport;
 use tokio::time::sleep;
 
@@ -94,7 +94,7 @@ pub async fn execute_and_report_action(lab: Arc<Context>, id: OpId, action: Acti
     };
 
     let steps = op.steps.take_all();
-    lab.send_to_model(Msg::Done(id, OpOutcome { result, steps })).await;
+    lab.send_to_model(Event::Done(id, OpOutcome { result, steps })).await;
 }
 
 /// Puts a large future on the heap. Without optimisation, each future that a function awaits takes space in its stack

@@ -14,7 +14,7 @@ use std::time::Duration;
 use endpoints::Endpoints;
 use futures_util::future::join_all;
 pub(crate) use relay::{Link, LinkEnds, NetworkConditions};
-use replab_model::cluster::messages::{Msg, OpOutput};
+use replab_model::cluster::messages::{Event, OpOutput};
 use replab_model::cluster::network::links::{DirectionFaults, LinkEnd, LinkFaultKind, Links, Traffic};
 use replab_model::cluster::nodes::sample::Observation;
 use replab_model::{ExactStep, NodeName, lock_ignoring_poison};
@@ -438,7 +438,7 @@ pub fn spawn_traffic_reporter(lab: &Arc<Context>) {
             traffic.extend(lab.application_traffic());
             if traffic != last {
                 last.clone_from(&traffic);
-                lab.send_to_model(Msg::Observed(Observation::Traffic(traffic))).await;
+                lab.send_to_model(Event::Observed(Observation::Traffic(traffic))).await;
             }
         }
     });

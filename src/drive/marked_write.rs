@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_model::{NodeName, WriteId};
 use replab_pg::sql;
 use replab_pg::watch::{WATCH_TIMEOUT, WatchSession};
@@ -56,7 +56,7 @@ async fn ask_node(lab: Arc<Context>, id: WriteId, node: NodeName) {
         let is_found = has_row(&mut session, &query).await;
         if is_found != reported {
             reported = is_found;
-            lab.send_to_model(Msg::Found(id, node.clone(), is_found)).await;
+            lab.send_to_model(Event::Found(id, node.clone(), is_found)).await;
         }
         sleep(if is_found.is_some() { INTERVAL } else { RETRY_DELAY }).await;
     }

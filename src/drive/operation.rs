@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::sync::{Arc, Mutex};
 
-use replab_model::cluster::messages::{Milestone, Msg};
+use replab_model::cluster::messages::{Event, Milestone};
 use replab_model::{ExactStep, NodeName, OpId, lock_ignoring_poison};
 use replab_pg::sql;
 use replab_runtime::{NodeFile, NodeJob, NodePath};
@@ -47,7 +47,7 @@ impl Operation {
     }
 
     pub(crate) async fn report_progress(&self, milestone: Milestone) {
-        self.lab.send_to_model(Msg::Reached(self.id, milestone)).await;
+        self.lab.send_to_model(Event::Reached(self.id, milestone)).await;
     }
 
     /// Runs SQL on a node, and shows it among the steps.

@@ -39,7 +39,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_model::cluster::nodes::sample::Observation;
 use replab_model::cluster::patroni::observations::PatroniObservation;
 use replab_model::cluster::patroni::{EtcdKeys, PublishedAddress, Service};
@@ -177,7 +177,7 @@ impl Context {
 
     async fn report_patroni(&self, observation: PatroniObservation) {
         let observed = Observation::Patroni(Box::new(observation));
-        self.send_to_model(Msg::Observed(observed)).await;
+        self.send_to_model(Event::Observed(observed)).await;
     }
 
     /// Ends all Patronis and etcd, if the lab has them. The servers keep running.

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_model::lessons::script::{Experiment, ExperimentRequest, FailureKind, QueryRun, TestFailure};
 use replab_pg::control::Control;
 use replab_pg::polling::Polling;
@@ -75,7 +75,7 @@ fn refusal_with_log(node: &NodeName, kind: FailureKind, text: String) -> TestErr
     TestError::Refused(TestFailure::new(kind, text).explained_by_log_of(node))
 }
 
-/// Saves the primary's rows for later experiments, and sends `Msg::Tested`. Without a primary nothing is compared.
+/// Saves the primary's rows for later experiments, and sends `Event::Tested`. Without a primary nothing is compared.
 pub async fn save_baseline(lab: Arc<Context>, run: QueryRun, primary: Option<NodeName>) {
     let work = async {
         let mut baseline = lab.baseline.lock().await;
@@ -91,7 +91,7 @@ pub async fn save_baseline(lab: Arc<Context>, run: QueryRun, primary: Option<Nod
     report(&lab, run, work).await;
 }
 
-/// Runs one experiment, and sends `Msg::Tested`.
+/// Runs one experiment, and sends `Event::Tested`.
 pub async fn run_experiment(lab: Arc<Context>, run: QueryRun, request: Box<ExperimentRequest>) {
     report(&lab, run, boxed(|| execute(&lab, &request))).await;
 }
@@ -126,7 +126,7 @@ async fn report(lab: &Context, run: QueryRun, work: impl Future<Output = TestRes
         TestError::Refused(failure) => failure,
         TestError::Inconclusive(why) => TestFailure::inconclusive(&lab.without_secrets(&why.to_string())),
     });
-    lab.send_to_model(Msg::Tested(run, result)).await;
+    lab.send_to_model(Event::Tested(run, result)).await;
 }
 
 /// The test never starts or thaws a node that it hasn't stopped or frozen, because that would be a repair.

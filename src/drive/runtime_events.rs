@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use replab_model::NodeName;
 use replab_model::cluster::log::events::LogEvent;
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, Observation};
 use replab_model::cluster::patroni::observations::PatroniObservation;
 use replab_runtime::RuntimeEvent;
@@ -30,7 +30,7 @@ pub fn watch_disk_space(lab: &Arc<Context>) {
                 .await
                 .ok()
                 .flatten();
-            lab.send_to_model(Msg::Observed(Observation::Disk(free))).await;
+            lab.send_to_model(Event::Observed(Observation::Disk(free))).await;
             tokio::select! {
                 () = lab.shutdown.cancelled() => return,
                 () = tokio::time::sleep(DISK_SPACE_INTERVAL.max(started.elapsed() * 100)) => {}
@@ -83,7 +83,12 @@ pub fn forward_events(lab: &Arc<Context>) {
                 }
             }
 
-            if lab.out.send(Msg::Observed(event_to_observation(event))).await.is_err() {
+            if lab
+                .out
+                .send(Event::Observed(event_to_observation(event)))
+                .await
+                .is_err()
+            {
                 return;
             }
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::{FutureExt as _, JoinAll, Map, join_all};
 use replab_model::NodeName;
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_pg::console::{Console, QueryLimits};
 use replab_pg::control::{Control, ServerError, sanitized_statement};
 use replab_pg::sql::rows::TextRows;
@@ -31,7 +31,7 @@ pub(crate) struct Session {
     console: Option<Console>,
     control: Control,
     pid: i32,
-    out: mpsc::Sender<Msg>,
+    out: mpsc::Sender<Event>,
 }
 
 impl Session {
@@ -147,7 +147,7 @@ impl Session {
 
     async fn show_activity(&self, text: String) {
         // Nothing receives it when the lab is closing.
-        drop(self.out.send(Msg::Phase(Some(self.node.clone()), text)).await);
+        drop(self.out.send(Event::Phase(Some(self.node.clone()), text)).await);
     }
 }
 

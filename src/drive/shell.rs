@@ -7,9 +7,9 @@ pub(crate) mod psql;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use replab_model::cluster::command::ShellCommand;
 use replab_model::cluster::messages::OpOutput;
 use replab_model::vocabulary::text::escape_each_line;
+use replab_model::vocabulary::text::summarize_output;
 use replab_model::{ExactStep, NodeName};
 use replab_pg::conf;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE, REPL_ROLE};
@@ -159,7 +159,7 @@ pub(super) async fn run_checked(lab: &Context, node: &NodeName, script: &str, li
     let done = lab.runtime.run_script(node, script, limit).await?;
     let why = match done.code {
         Some(0) => return Ok(done.output),
-        _ if !done.output.is_empty() => ShellCommand::summarize_output(&last_lines(lab, done.output.as_bytes())),
+        _ if !done.output.is_empty() => summarize_output(&last_lines(lab, done.output.as_bytes())),
         Some(code) => format!("exit code {code}"),
         None => "it was killed".to_owned(),
     };

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use futures_util::future::try_join_all;
-use replab_model::cluster::messages::{Msg, OpOutput};
+use replab_model::cluster::messages::{Event, OpOutput};
 use replab_model::cluster::nodes::topology::{GroupName, Subscription, Topology};
 use replab_model::cluster::primaries::shared_rows::{ConflictPolicy, ITEMS};
 use replab_model::cluster::primaries::subscriptions::ResolvedSubscription;
@@ -72,7 +72,7 @@ pub(crate) async fn create_all(op: &Operation, topology: &Topology) -> Result<()
     }
 
     op.lab
-        .send_to_model(Msg::Phase(None, "joining the groups".to_owned()))
+        .send_to_model(Event::Phase(None, "joining the groups".to_owned()))
         .await;
     create_slots_and_subscribe(op, &placed).await
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use replab_model::NodeName;
-use replab_model::cluster::messages::{Milestone, Msg, OpOutput};
+use replab_model::cluster::messages::{Event, Milestone, OpOutput};
 use replab_model::cluster::network::links::LinkEnd;
 use replab_model::cluster::work::trace::{
     CommitTrace, SyncSnapshot, TraceClock, TraceEvent, TraceMessage, TraceOutcome, TracePlan, TracedStandby,
@@ -317,7 +317,7 @@ impl CommitWatch {
 
     async fn report(&self) {
         let milestone = Milestone::Traced(Box::new(self.trace.clone()));
-        self.lab.send_to_model(Msg::Reached(self.trace.op, milestone)).await;
+        self.lab.send_to_model(Event::Reached(self.trace.op, milestone)).await;
     }
 }
 

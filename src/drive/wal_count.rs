@@ -7,7 +7,7 @@ use futures_util::future::{join_all, try_join};
 use replab_model::NodeName;
 use replab_model::cluster::archive::segment::{SEGMENT_BYTES, Segment};
 use replab_model::cluster::failover::wal_counts::{CountedWal, WalRange, WalReading, WalRequest, WalWork};
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_model::cluster::nodes::sample::{NodeObservation, Observation};
 use replab_model::vocabulary::text::joined;
 use replab_observe::wal::{Scan, ScanPlan, ScanResult};
@@ -43,7 +43,7 @@ pub async fn list_emptied_tables(lab: Arc<Context>, node: NodeName) {
     };
     if let Some(Some(tables)) = lab.shutdown.run_until_cancelled(list).await {
         let observation = Observation::Node(node, NodeObservation::EmptiedTables(tables));
-        lab.send_to_model(Msg::Observed(observation)).await;
+        lab.send_to_model(Event::Observed(observation)).await;
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use replab_model::cluster::messages::{Msg, OpOutput};
+use replab_model::cluster::messages::{Event, OpOutput};
 use replab_model::cluster::nodes::watch::{RowSet, WatchAnswer, WatchedQuery};
 use replab_model::{NodeName, OpId, Stamp, lock_ignoring_poison};
 use replab_pg::overload;
@@ -245,12 +245,12 @@ async fn read_in_rounds(
         let changes = read_round(&lab, &mut readers, &query).await;
         let is_changed = !changes.is_empty();
         if is_changed {
-            lab.send_to_model(Msg::Watched(id, changes)).await;
+            lab.send_to_model(Event::Watched(id, changes)).await;
         }
         if let Some(asked_at) = request {
             let current = readers.iter().filter(|(_, reader)| reader.is_current(began));
             let nodes = current.map(|(node, _)| node.clone()).collect();
-            lab.send_to_model(Msg::WatchRead(asked_at, nodes)).await;
+            lab.send_to_model(Event::WatchRead(asked_at, nodes)).await;
         }
 
         // A slow query keeps the servers busy half of the time at most.

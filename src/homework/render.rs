@@ -2,8 +2,8 @@
 
 use std::iter::once;
 
+use replab_model::cluster::decisions::step_record::Solver;
 use replab_model::cluster::journal::Tone;
-use replab_model::lessons::script::Solver;
 use replab_model::vocabulary::text::{count_with_noun, escape_control_chars, joined};
 use replab_report::html;
 use replab_report::learner::{LearnerReport, format_time};

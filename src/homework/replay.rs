@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use replab_model::cluster::decisions::step_record::Solver;
 use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::script::{HandIn, Script, Solver};
+use replab_model::lessons::script::{HandIn, Script};
 use replab_model::vocabulary::text::clip_chars;
 use replab_model::{Lab, Stamp, escape_control_chars};
 use replab_recording::{Entry, Header, PasswordMask, ReadError, Reader, RecordingError};
@@ -204,7 +205,7 @@ impl Replay {
             return Err(ReplayError::Drift(at));
         }
 
-        if let Some(script) = self.lab.shared.lesson() {
+        if let Some(script) = self.lab.lesson() {
             let at = Stamp(at.0.saturating_add(self.slept_us));
             if self.work_began.is_none() && script.learner.has_work() {
                 self.work_began = Some(at);
@@ -248,8 +249,8 @@ impl Replay {
 
     fn finish(self, header: &Header, error: Option<&ReplayError>) -> Result<ReplayedHandIn, String> {
         let damage = error.map(ToString::to_string);
-        let shared = self.lab.shared;
-        let script = shared.script.or(shared.suspended_script);
+        let shared = &self.lab.shared;
+        let script = self.lab.lesson().cloned();
         let Some((mut hand_in, mut script)) = script.and_then(|script| Some((script.hand_in.clone()?, script))) else {
             return Err(format!(
                 "damaged before the student's name: {}",
@@ -268,13 +269,13 @@ impl Replay {
             started: header.started.parse().ok(),
             version: clip_chars(&header.replab, NAME_CHARS),
             account: header.account.clone(),
-            first_lab: script.learner.first_lab.clone().unwrap_or(shared.lab),
+            first_lab: script.learner.first_lab.clone().unwrap_or_else(|| shared.lab.clone()),
             contradicted_goals: goals_solved_by_learner(&script)
                 .filter(|step| !self.reached_goals.contains(step))
                 .collect(),
             outline: Outline::of(&script),
             script,
-            topology: shared.topology,
+            topology: shared.topology.clone(),
             writer: self.writer,
             major,
             now: shared.now,

@@ -5,12 +5,12 @@
 
 pub mod admit;
 mod archive;
-pub(crate) mod by_hand;
+pub mod by_hand;
 pub(crate) mod checks;
 mod compare;
-mod equivalence;
+pub mod effects;
 mod exam;
-mod examples;
+pub mod examples;
 pub(crate) mod handler;
 mod handover;
 mod heal;
@@ -18,9 +18,9 @@ mod lab;
 mod link;
 pub(crate) mod member;
 mod node;
-mod patroni;
+pub mod patroni;
 mod region;
-mod repair_effect;
+pub mod repair_effect;
 pub(crate) mod requests;
 mod restore;
 mod role_changes;
@@ -31,7 +31,7 @@ mod shell;
 mod subscriptions;
 pub(crate) mod trace;
 mod watch;
-mod why;
+pub mod why;
 mod workload;
 
 pub use by_hand::ByHand;

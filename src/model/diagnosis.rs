@@ -20,7 +20,7 @@
 //! 1. Each file in `health/` answers one of the questions under "What the lab checks" in `docs/reference/findings.md`.
 //!    It looks for a symptom first, and only then for its cause.
 //! 2. On each tick, `journal` records when each new symptom began, as an `OngoingSymptom` of the node.
-//! 3. Once the symptom has lasted for its grace period, `Model::findings` lists it. The header, `why`, `replab status`
+//! 3. Once the symptom has lasted for its grace period, `Diagnoser::findings` lists it. The header, `why`, `replab status`
 //!    and reports all read that list, the last three through `status`.
 //! 4. `journal` reports the finding after at least a second, again if its cause changes, and for many symptoms when it
 //!    is over. It leaves out most findings that merely follow from a fault or a command, since those have their own
@@ -41,13 +41,17 @@
 //! cause, because the lab's own fault takes precedence over the errors that it leads to. If p rejects s1's password
 //! instead, the symptom is the same, but the cause is `Cause::Logged`, and `why s1` quotes the error.
 
+use std::ops::Deref;
+
+use crate::Model;
+
 mod advice;
 pub mod analysis;
 pub mod clients;
+pub mod divergence;
 pub mod explanation;
 pub mod findings;
-mod health;
-pub mod incident;
+pub(crate) mod health;
 pub(crate) mod journal;
 mod known_fixes;
 pub(crate) mod old_errors;
@@ -62,3 +66,15 @@ pub mod status;
 mod stopped;
 mod undone_wal;
 mod waits;
+
+/// Answers the questions about a group that need a diagnosis, as in `Diagnoser(model).findings()`.
+#[derive(Clone, Copy, Debug)]
+pub struct Diagnoser<'a>(pub Model<'a>);
+
+impl<'a> Deref for Diagnoser<'a> {
+    type Target = Model<'a>;
+
+    fn deref(&self) -> &Model<'a> {
+        &self.0
+    }
+}

@@ -2,5 +2,5 @@
 
 pub mod condition;
 pub(crate) mod playing;
+pub mod policy;
 pub mod script;
-mod views;

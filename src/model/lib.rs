@@ -13,17 +13,21 @@
 pub mod cluster;
 pub mod commands;
 pub mod diagnosis;
+mod lab;
 pub mod lessons;
+mod snapshots;
 mod update;
 pub mod vocabulary;
 
 pub use cluster::faults::Fault;
 pub use cluster::nodes::node::{LogEntry, Node, ReportedState, SampledPosition};
 pub use cluster::state::group::Group;
-pub use cluster::state::lab::{Lab, Model, ModelMut};
+pub use cluster::state::lab::{Cluster, Model, ModelMut};
 pub use cluster::state::operations::Op;
 pub use cluster::state::shared::{LabStage, Shared};
 pub use cluster::work::writer::{GuestClients, Writer};
+pub use diagnosis::Diagnoser;
+pub use lab::{Lab, LabModel};
 pub use update::{Applied, Submitted, apply, update};
 pub use vocabulary::ids::{NodeName, OpId, Stamp, WriteId};
 pub use vocabulary::lsn::Lsn;

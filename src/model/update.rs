@@ -4,17 +4,19 @@ use crate::cluster::command::{Command, CommandOrigin};
 use crate::cluster::decisions::{Decision, Decisions};
 use crate::cluster::failover::{client_failover, downtime, poll_standbys, promotion};
 use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
-use crate::cluster::messages::{Effect, Milestone, Msg, OpOutcome, OpOutput};
+use crate::cluster::messages::{Effect, LabConfig, Milestone, Msg, OpOutcome, OpOutput};
 use crate::cluster::nodes::sample::{NodeObservation, Observation};
 use crate::cluster::nodes::{disk, watch};
 use crate::cluster::primaries::{delivery, subscription_status};
 use crate::cluster::state::initial_state;
 use crate::cluster::work::{client_limit, comparison, crash, marked_write, read_routing, readers, write_results};
-use crate::cluster::{fault_log, wording};
+use crate::cluster::{fault_log, incident, wording};
+use crate::commands::effects::inverse;
 use crate::commands::routing::{request_command, require_target, resolve_primary};
 use crate::commands::{admit, member, requests, trace};
-use crate::diagnosis::incident;
+use crate::diagnosis::health::share_badges;
 use crate::lessons::playing;
+use crate::lessons::script::Script;
 use crate::{Lab, ModelMut, OpId, Stamp};
 
 mod follow;
@@ -48,18 +50,20 @@ pub fn apply(lab: &mut Lab, at: Stamp, msg: Msg, recorded: Option<Vec<Decision>>
     lab.advance_clock(at);
     lab.shared.record_writes_of_commands();
     // A revision renumbers the scores, so it comes before they are compared.
-    if let Msg::Revise(revision) = &msg
-        && let Some(script) = lab.shared.lesson_mut()
-    {
-        script.revise(revision, at);
+    if let Msg::Revise(revision) = &msg {
+        lab.edit_lesson(|lesson| lesson.revise(revision, at));
     }
     let scores_before = follow::scores_of(lab);
     let rate = MessageRate::of(&msg);
 
     let mut submitted = None;
     let effects = dispatch(lab, msg, &mut submitted);
+    if rate == MessageRate::Rare {
+        lab.update_lesson_policy();
+    }
     let effects = follow_changes(lab, rate, effects);
     follow::decide_scores(lab, scores_before);
+    lab.update_lesson_policy();
 
     Applied {
         effects,
@@ -70,7 +74,7 @@ pub fn apply(lab: &mut Lab, at: Stamp, msg: Msg, recorded: Option<Vec<Decision>>
 
 fn dispatch(lab: &mut Lab, msg: Msg, submitted: &mut Option<Submitted>) -> Vec<Effect> {
     match msg {
-        Msg::Open(opening) => initial_state::start_bring_up(lab, *opening),
+        Msg::Open(opening) => open(lab, *opening),
         Msg::Command(command, origin) => {
             let (answer, effects) = on_command(lab, command, origin);
             *submitted = Some(answer);
@@ -82,29 +86,30 @@ fn dispatch(lab: &mut Lab, msg: Msg, submitted: &mut Option<Submitted>) -> Vec<E
             lab.shared.on_check_progress(&sides, progress);
             Vec::new()
         }
-        Msg::Play(key) => playing::handle_playback_key(lab, key),
-        Msg::Resume(bookmark) => playing::resume_at_bookmark(lab, &bookmark),
-        Msg::Queried(run, answer) => playing::on_goal_answer(lab, run, answer),
-        Msg::WatchRead(asked_at, read) => playing::on_watch_read(lab, asked_at, &read),
+        Msg::Play(key) => {
+            playing::handle_playback_key(&mut lab.lesson, &mut lab.cluster, key);
+            Vec::new()
+        }
+        Msg::Resume(_) | Msg::Queried(..) | Msg::WatchRead(..) | Msg::ShellTyping | Msg::Tested(..) => {
+            pass_to_lesson(lab, msg)
+        }
         Msg::Revise(_) | Msg::Slept(_) => Vec::new(),
         Msg::ShellOpened => {
             lab.shared.record_users_access();
-            playing::on_shell_opened(lab)
+            pass_to_lesson(lab, msg)
         }
         Msg::Psql(connection, event) => psql::on_event(lab, connection, event),
-        Msg::ShellTyping => playing::on_shell_typing(lab),
         Msg::ShellSkipsFlush => {
             lab.shared.other_writers.has_shell_skipped_flush = true;
             Vec::new()
         }
-        Msg::ShellActivity(busy_shell) => {
+        Msg::ShellActivity(ref busy_shell) => {
             lab.shared.other_writers.has_open_shell = busy_shell.is_some();
             lab.shared.record_other_writer();
-            playing::on_shell_activity(lab, busy_shell)
+            pass_to_lesson(lab, msg)
         }
-        Msg::Tested(run, result) => playing::on_test_result(lab, run, result),
         Msg::Observed(Observation::Disk(free)) => disk::record_free_space(lab, free),
-        Msg::Of(group, msg) if group < lab.group_count() => lab.with_group(group, |model| apply_to_group(model, *msg)),
+        Msg::Of(group, msg) if group < lab.group_count() => pass_to_group(lab, group, *msg),
         Msg::Done(
             id,
             OpOutcome {
@@ -116,7 +121,7 @@ fn dispatch(lab: &mut Lab, msg: Msg, submitted: &mut Option<Submitted>) -> Vec<E
                 result: Ok(up.clone()),
                 steps,
             };
-            let mut effects = lab.with_group(0, |model| outcomes::complete_operation(model, id, outcome));
+            let mut effects = pass_to_group(lab, 0, Msg::Done(id, outcome));
             for group in 1..lab.group_count() {
                 effects.extend(lab.with_group(group, |model| model.reset_state(&up)));
             }
@@ -146,10 +151,66 @@ fn dispatch(lab: &mut Lab, msg: Msg, submitted: &mut Option<Submitted>) -> Vec<E
             let copies = std::iter::repeat_n(msg, groups.len());
             let by_group = groups.into_iter().zip(copies);
             by_group
-                .flat_map(|(group, msg)| lab.with_group(group, |model| apply_to_group(model, msg)))
+                .flat_map(|(group, msg)| pass_to_group(lab, group, msg))
                 .collect()
         }
     }
+}
+
+/// Sets the lab up as its first message says, and starts bring-up.
+fn open(lab: &mut Lab, config: LabConfig) -> Vec<Effect> {
+    lab.set_lesson(config.script);
+    let shared = &mut lab.shared;
+    shared.old_rules = config.old_rules.unwrap_or_default();
+    shared.lab = config.lab;
+    shared.runtime = config.runtime;
+    shared.source = config.source;
+    shared.read_only = config.read_only;
+    shared.disk_floor = config.disk_floor;
+    shared.dumps.directory = config.dump_directory;
+    shared.topology = config.topology;
+    initial_state::start_bring_up(lab, config.writer, config.readers.as_ref())
+}
+
+/// The lesson only stores these messages. It acts on them when it is advanced.
+fn pass_to_lesson(lab: &mut Lab, msg: Msg) -> Vec<Effect> {
+    let Lab {
+        cluster,
+        lesson: Some(lesson),
+    } = lab
+    else {
+        return Vec::new();
+    };
+
+    let now = cluster.shared.now;
+    #[expect(clippy::wildcard_enum_match_arm, reason = "`dispatch` lists all messages")]
+    match msg {
+        Msg::Resume(bookmark) => playing::resume_at_bookmark(lesson, cluster, &bookmark),
+        Msg::Queried(run, answer) if !lesson.is_suspended => playing::on_goal_answer(lesson, now, run, answer),
+        Msg::WatchRead(asked_at, read) if !lesson.is_suspended => {
+            playing::on_watch_read(lesson, cluster, asked_at, &read)
+        }
+        Msg::ShellOpened => playing::on_shell_opened(lesson),
+        Msg::ShellTyping => playing::on_shell_typing(lesson, now),
+        Msg::ShellActivity(busy_shell) => playing::on_shell_activity(lesson, now, busy_shell),
+        Msg::Tested(run, result) => playing::on_test_result(lesson, run, result),
+        _ => {}
+    }
+    Vec::new()
+}
+
+fn pass_to_group(lab: &mut Lab, group: usize, msg: Msg) -> Vec<Effect> {
+    let Lab { cluster, lesson } = lab;
+    cluster.with_group(group, |model| apply_to_group(model, lesson.as_mut(), msg))
+}
+
+fn advance_lesson(lab: &mut Lab) -> Vec<Effect> {
+    // A deferred `why` may have run.
+    if lab.shared.lesson.was_asked_why {
+        lab.update_lesson_policy();
+    }
+    let lesson = lab.lesson.as_mut();
+    lesson.map_or_default(|lesson| playing::advance_lesson(lesson, &mut lab.cluster))
 }
 
 /// How often messages of a kind arrive. The more often, the less is derived after each; the next tick makes up for it.
@@ -195,7 +256,7 @@ fn follow_changes(lab: &mut Lab, rate: MessageRate, mut effects: Vec<Effect>) ->
     }
 
     if rate == MessageRate::Tick {
-        lab.share_badges();
+        share_badges(lab);
         lab.shared.drop_outdated_conflict_row();
     }
 
@@ -207,7 +268,7 @@ fn follow_changes(lab: &mut Lab, rate: MessageRate, mut effects: Vec<Effect>) ->
         }
     }
 
-    effects.extend(playing::advance_lesson(lab));
+    effects.extend(advance_lesson(lab));
     follow::follow_remaining_decisions(lab);
     lab.for_each_group(|model| {
         fault_log::record_faults(model);
@@ -222,9 +283,9 @@ fn follow_changes(lab: &mut Lab, rate: MessageRate, mut effects: Vec<Effect>) ->
 /// Starts a command, or logs why it is refused.
 fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> (Submitted, Vec<Effect>) {
     let is_from_exam = lab.shared.is_from_exam(origin);
-    let resolved = resolve_primary(lab.first_group(), &command);
+    let resolved = resolve_primary(lab.cluster.first_group(), &command);
     let command = resolved.clone().unwrap_or(command);
-    let undo = command.inverse(lab.first_group());
+    let undo = inverse(&command, lab.cluster.first_group());
     let is_from_learner = origin != CommandOrigin::Lab && !is_from_exam;
     let allowed = if is_from_learner {
         admit::check_task_allows(&lab.shared, &command)
@@ -236,8 +297,9 @@ fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> (Submit
 
     let (answer, mut effects) = match allowed.and_then(|()| request_command(lab, command.clone(), origin)) {
         Ok((ops, effects)) => {
-            if !is_from_exam {
-                playing::on_user_command(lab, &command, &ops, undo);
+            lab.update_lesson_policy();
+            if !is_from_exam && let Some(lesson) = &mut lab.lesson {
+                playing::on_user_command(lesson, &mut lab.cluster, &command, &ops, undo);
             }
             (Ok(ops), effects)
         }
@@ -254,8 +316,8 @@ fn on_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> (Submit
         }
     };
 
-    if is_from_learner {
-        playing::record_learners_command(lab, &command, answer.is_err());
+    if is_from_learner && let Some(lesson) = &mut lab.lesson {
+        playing::record_learners_command(lesson, lab.cluster.shared.now, &command, answer.is_err());
     }
     if let CommandOrigin::External(number) = origin {
         effects.push(Effect::Answer(number, answer.clone()));
@@ -276,7 +338,7 @@ fn decide_refusal(decisions: &mut Decisions, verdict: Result<(), String>) -> Res
     }
 }
 
-fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
+fn apply_to_group(model: &mut ModelMut, lesson: Option<&mut Script>, msg: Msg) -> Vec<Effect> {
     match msg {
         Msg::Observed(observation) => observations::on_observation(model, observation),
         Msg::Tried(ranges) => write_results::on_attempts(model, &ranges),
@@ -340,7 +402,7 @@ fn apply_to_group(model: &mut ModelMut, msg: Msg) -> Vec<Effect> {
             model.log(EntryKind::ForeignSlots, tone, text);
             Vec::new()
         }
-        Msg::Done(id, outcome) => outcomes::complete_operation(model, id, outcome),
+        Msg::Done(id, outcome) => outcomes::complete_operation(model, lesson, id, outcome),
         Msg::Graded(trial, grade, why) => {
             model.shared.exam = Some((trial, grade, why.clone()));
             model.shared.log(

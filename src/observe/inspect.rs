@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use replab_model::cluster::archive::ArchiveMode;
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_model::cluster::nodes::inspection::{Inspection, PublisherState, SubscriptionProgress, Wait};
 use replab_model::cluster::nodes::sample::{LockWait, NodeObservation, Observation, Role, Sample};
 use replab_model::cluster::nodes::setup::SampledSubscription;
@@ -95,7 +95,7 @@ pub(crate) struct Inspector {
     pub controls: Controls,
     pub plan: watch::Receiver<Plan>,
     pub idle_mode: IdleMode,
-    pub out: mpsc::Sender<Msg>,
+    pub out: mpsc::Sender<Event>,
 }
 
 impl Inspector {
@@ -163,7 +163,7 @@ impl Inspector {
     }
 
     async fn send(&self, observation: NodeObservation) {
-        let message = Msg::Observed(Observation::Node(self.node.clone(), observation));
+        let message = Event::Observed(Observation::Node(self.node.clone(), observation));
         // The receiver is gone only when the lab is shutting down.
         drop(self.out.send(message).await);
     }

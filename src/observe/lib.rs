@@ -14,7 +14,7 @@ use addresses::AddressBook;
 use idle::IdleMode;
 use inspect::{Controls, Inspector, Plan};
 use replab_model::NodeName;
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_model::cluster::nodes::sample::{NodeObservation, Observation, Sample};
 use replab_pg::control::{Control, ControlError};
 use replab_pg::overload::timeout;
@@ -54,7 +54,7 @@ pub struct Sampling {
     /// Set once a node has an archiver.
     pub archives: Arc<AtomicBool>,
     pub idle_mode: IdleMode,
-    pub out: mpsc::Sender<Msg>,
+    pub out: mpsc::Sender<Event>,
 }
 
 /// Samples and inspects a node until `stop`, and sends the results to `sampling.out`.
@@ -112,7 +112,7 @@ pub fn sample_until_stopped(node: NodeName, control: Control, sampling: Sampling
                 } else if let NodeObservation::Unreachable(_) = observation {
                     plan.send_replace(Plan::Unreachable);
                 }
-                let message = Msg::Observed(Observation::Node(node.clone(), observation));
+                let message = Event::Observed(Observation::Node(node.clone(), observation));
                 if out.send(message).await.is_err() {
                     return;
                 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use replab_model::NodeName;
 use replab_model::cluster::failover::detector::Probe;
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_pg::Secret;
 use replab_pg::overload;
 use replab_pg::probe::{ProbeConnection, ProbeError};
@@ -27,7 +27,7 @@ pub async fn probe_forever<F>(
     interval: Duration,
     key: &Secret,
     address: impl Fn() -> F,
-    out: &mpsc::Sender<Msg>,
+    out: &mpsc::Sender<Event>,
 ) where
     F: Future<Output = Option<SocketAddr>>,
 {
@@ -71,7 +71,7 @@ async fn poll_connection(
     mut connection: ProbeConnection,
     node: &NodeName,
     interval: Duration,
-    out: &mpsc::Sender<Msg>,
+    out: &mpsc::Sender<Event>,
 ) {
     while !connection.has_ended() {
         match timeout(HANG_TIMEOUT, connection.probe()).await {
@@ -86,7 +86,7 @@ async fn poll_connection(
     }
 }
 
-async fn send_probe_result(out: &mpsc::Sender<Msg>, node: &NodeName, probe: Probe) {
+async fn send_probe_result(out: &mpsc::Sender<Event>, node: &NodeName, probe: Probe) {
     // The receiver is gone only when the lab is shutting down.
-    drop(out.send(Msg::Probed(node.clone(), probe)).await);
+    drop(out.send(Event::Probed(node.clone(), probe)).await);
 }

@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt as _;
 use flate2::Compression;
 use replab_model::cluster::journal::Actor;
 use replab_model::lessons::script::TextMoment;
-use replab_model::{Lab, LabStage, Shared, Stamp};
+use replab_model::{Lab, LabStage, Stamp};
 
 use crate::reader::decode_member;
 use crate::{ChunkLocation, Entry, Header, ReadError, Reader, RecordingError, compress, decompress};
@@ -106,7 +106,7 @@ impl RecordingIndex {
                     index.start_chunk(&lab);
                     index.push_chunk(location);
                     lab = after;
-                    index.update_marks(&lab.shared);
+                    index.update_marks(&lab);
                 }
                 Ok(None) => break,
                 Err(error) => {
@@ -119,7 +119,7 @@ impl RecordingIndex {
         index.valid_len = reader.offset();
         index.drifted_at = lab.shared.drifted_at;
         // After a rebuild, the same text appears again.
-        let moments = lab.shared.lesson().map_or(&[][..], |script| &script.text_moments);
+        let moments = lab.lesson().map_or(&[][..], |script| &script.text_moments);
         let repetitions = moments.chunk_by(|a, b| a.step == b.step);
         index.texts = repetitions.filter_map(<[_]>::last).copied().collect();
         Ok((index, lab))
@@ -180,9 +180,10 @@ impl RecordingIndex {
     }
 
     /// Adds marks for new journal entries, and for chapters of the lesson that have started.
-    pub fn update_marks(&mut self, lab: &Shared) {
+    pub fn update_marks(&mut self, lab: &Lab) {
         let known = self.marks.len();
         let commands = lab
+            .shared
             .journal
             .entries_since(self.entries_seen)
             .filter(|entry| entry.actor != Actor::Lab);
@@ -191,9 +192,9 @@ impl RecordingIndex {
             text: entry.text.clone(),
             is_chapter: false,
         }));
-        self.entries_seen = lab.journal.total_entries_written();
+        self.entries_seen = lab.shared.journal.total_entries_written();
 
-        if let Some(script) = &lab.script {
+        if let Some(script) = lab.script() {
             for (step, at) in script.chapter_starts.iter().skip(self.chapters_seen) {
                 if let Some((number, name)) = script.chapter_of(*step) {
                     self.marks.push(Mark {
@@ -313,7 +314,7 @@ impl RecordingPlayer {
         index: &RecordingIndex,
         source: &dyn RecordingSource,
     ) -> Result<Option<Lab>, String> {
-        let script = self.lab.shared.script.as_ref();
+        let script = self.lab.script();
         let Some(moment) = script.and_then(|script| script.moment_of_text(script.reread?)) else {
             return Ok(None);
         };

@@ -5,7 +5,7 @@ use replab_model::cluster::archive::segment::Segment;
 use replab_model::cluster::journal::Tone;
 use replab_model::cluster::restore::{Backup, Restore, RestoredWrites};
 use replab_model::vocabulary::text::{count_with_noun, format_bytes};
-use replab_model::{Model, Stamp};
+use replab_model::{LabModel, Stamp};
 use serde::{Deserialize, Serialize};
 
 use crate::Report;
@@ -93,7 +93,7 @@ fn ms(at: Stamp) -> u64 {
 
 impl ArchiveReport {
     /// None if the lab has no archive.
-    pub(super) fn new(model: Model) -> Option<Self> {
+    pub(super) fn new(model: LabModel) -> Option<Self> {
         if !model.has_archive() {
             return None;
         }

@@ -7,7 +7,7 @@ use replab_model::cluster::work::ledger::{self, LedgerCounts, WriteIds};
 use replab_model::cluster::work::verdict::{NodeTally, SplitBrainSide};
 use replab_model::diagnosis::status::NodeStatus;
 use replab_model::lessons::script::Script;
-use replab_model::{Lab, LabStage, Model, NodeName, Stamp};
+use replab_model::{Lab, LabModel, LabStage, NodeName, Stamp};
 
 use crate::archive::{ArchiveReport, backup_report, restore_report};
 use crate::learner::LearnerReport;
@@ -21,7 +21,7 @@ const VERDICTS: [&str; 3] = ["sound", "unknown", "broken"];
 
 impl Report {
     /// The report of one group.
-    pub fn from_group(model: Model) -> Self {
+    pub fn from_group(model: LabModel) -> Self {
         let LedgerCounts {
             tried,
             acked,
@@ -74,7 +74,7 @@ impl Report {
             ..Self::default()
         };
 
-        if let Some(script) = model.shared.lesson() {
+        if let Some(script) = model.lesson() {
             let (passed, failed) = script.passed_and_failed_counts();
             report.scenario = Some(script.name.clone());
             report.expectations = ExpectationTotals { passed, failed };
@@ -173,7 +173,7 @@ impl Report {
 }
 
 /// There are none before the lab has started, nor while a task hides the causes.
-fn nodes_with_findings(model: Model) -> Vec<NodeStatus> {
+fn nodes_with_findings(model: LabModel) -> Vec<NodeStatus> {
     if model.shared.stage != LabStage::Live || model.shared.disclosure().hides_causes {
         return Vec::new();
     }

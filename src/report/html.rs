@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use replab_model::cluster::journal::Tone;
 use replab_model::cluster::work::history::ChartPoint;
 use replab_model::vocabulary::text::format_bytes;
-use replab_model::{Lab, Model, NodeName};
+use replab_model::{Lab, LabModel, NodeName};
 
 use crate::chart::{Chart, Scale, Series};
 use crate::markup::Markup;
@@ -162,7 +162,7 @@ fn write_table_row(page: &mut Markup, row: &ReportRow) {
     page.close();
 }
 
-fn write_charts(page: &mut Markup, model: Model) {
+fn write_charts(page: &mut Markup, model: LabModel) {
     let points: Vec<&ChartPoint> = model.history.whole_run_points().collect();
     if points.is_empty() {
         return;
@@ -222,7 +222,7 @@ fn build_series(name: &str, points: &[&ChartPoint], value: impl Fn(&ChartPoint) 
 }
 
 /// One line for each node that ever was a standby.
-fn standby_lag_series(model: Model, points: &[&ChartPoint]) -> Vec<Series> {
+fn standby_lag_series(model: LabModel, points: &[&ChartPoint]) -> Vec<Series> {
     let mut seen = BTreeSet::new();
     let names = model
         .node_names()

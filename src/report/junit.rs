@@ -1,7 +1,7 @@
 //! The report as JUnit's XML for CI systems: a test case for each step, for the bring-up, the verdict, and an aborted
 //! run.
 
-use replab_model::{Lab, Shared};
+use replab_model::Lab;
 
 use super::Report;
 use super::chaos::ChaosReport;
@@ -42,7 +42,7 @@ pub(super) fn render_xml(report: &Report, lab: &Lab) -> String {
     };
     let mut page = start_suite(
         suite,
-        &test_cases(report, &lab.shared),
+        &test_cases(report, &lab),
         lab.shared.now.0 as f64 / 1e6,
         &suite_properties(report),
     );
@@ -113,7 +113,7 @@ fn suite_properties(report: &Report) -> [(&'static str, String); 11] {
     ]
 }
 
-fn test_cases(report: &Report, lab: &Shared) -> Vec<JunitCase> {
+fn test_cases(report: &Report, lab: &Lab) -> Vec<JunitCase> {
     let bring_up_status = match &report.error {
         Some(why) if report.bring_up_ms.is_none() => TestStatus::Error(why.clone()),
         _ => TestStatus::Passed,

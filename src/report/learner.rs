@@ -1,8 +1,9 @@
 //! The `learner` part of a report: first answers, hints, who solved each task, and the commands given.
 
 use replab_model::Stamp;
+use replab_model::cluster::decisions::step_record::{Solver, StepRecord};
 use replab_model::cluster::journal::Tone;
-use replab_model::lessons::script::{LearnerCommand, Script, Solver, StepKind, StepRecord};
+use replab_model::lessons::script::{LearnerCommand, Script, StepKind};
 use replab_model::vocabulary::text::count_with_noun;
 use serde::{Deserialize, Serialize};
 

@@ -11,7 +11,7 @@ use replab_model::cluster::work::readers::ReadStats;
 use replab_model::cluster::work::verdict::{Verdict, Verification};
 use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_model::vocabulary::text::count_with_noun;
-use replab_model::{Lab, LogEntry, Model, NodeName, Stamp};
+use replab_model::{Lab, LabModel, LogEntry, NodeName, Stamp};
 
 use crate::chaos::{ChaosReport, RoundReport};
 use crate::learner::LearnerReport;
@@ -92,7 +92,7 @@ pub fn section(title: &str, head: &[&str], rows: impl Iterator<Item = ReportRow>
 }
 
 pub(super) fn build_document(report: &Report, lab: &Lab) -> ReportDocument {
-    let script = lab.shared.lesson();
+    let script = lab.lesson();
     let title = match (script, &report.chaos) {
         (Some(script), _) => script.title.clone(),
         (None, Some(chaos)) => format!("Chaos, seed {}", chaos.seed),
@@ -127,7 +127,7 @@ fn findings(report: &Report) -> Vec<String> {
 
 /// The sections that have rows, in the order of the page. The learner's come first.
 fn all_sections(report: &Report, lab: &Lab) -> Vec<ReportSection> {
-    let script = lab.shared.lesson();
+    let script = lab.lesson();
     let mut sections = report.learner.as_ref().map_or_default(LearnerReport::sections);
     if let Some(script) = script {
         sections.push(takeaways_section(script));
@@ -185,7 +185,7 @@ fn lab_durability_verdict(lab: &Lab) -> (Tone, String) {
     (worst, texts.join("; "))
 }
 
-fn group_durability_verdict(model: Model) -> (Tone, String) {
+fn group_durability_verdict(model: LabModel) -> (Tone, String) {
     let (mut tone, mut text) = durability_verdict(model.verification.as_ref());
     if let Some(age) = model.describe_outdated_reading() {
         if tone == Tone::Good {
@@ -259,7 +259,7 @@ fn about_section(report: &Report, lab: &Lab) -> ReportSection {
     ];
 
     let lesson = to_string_or_empty(report.scenario.as_ref());
-    let summary = to_string_or_empty(lab.shared.lesson().map(|script| &script.summary));
+    let summary = to_string_or_empty(lab.lesson().map(|script| &script.summary));
     let mut rows = vec![
         ReportRow::plain(["Lesson", &lesson]),
         ReportRow {
@@ -384,7 +384,7 @@ fn steps_section(report: &Report) -> ReportSection {
     .with_style(SectionStyle::Folded)
 }
 
-fn title_with_group_name(title: &str, model: Model) -> String {
+fn title_with_group_name(title: &str, model: LabModel) -> String {
     model
         .group_name
         .as_ref()
@@ -392,7 +392,7 @@ fn title_with_group_name(title: &str, model: Model) -> String {
 }
 
 /// The counts of one group's writes.
-fn writes_section(report: &Report, model: Model) -> ReportSection {
+fn writes_section(report: &Report, model: LabModel) -> ReportSection {
     let w = &report.writes;
     let mut all = vec![
         ("tried", w.tried, Tone::Plain),
@@ -421,7 +421,7 @@ fn writes_section(report: &Report, model: Model) -> ReportSection {
 }
 
 /// The rows of the other committed transactions that the primary lacks.
-fn transactions_section(report: &Report, model: Model) -> ReportSection {
+fn transactions_section(report: &Report, model: LabModel) -> ReportSection {
     let lost = report.lost_transactions.as_ref();
     let prefix = if lost.is_some_and(|lost| !lost.exact) {
         "At least "
@@ -447,7 +447,7 @@ fn transactions_section(report: &Report, model: Model) -> ReportSection {
     )
 }
 
-fn reads_section(model: Model) -> ReportSection {
+fn reads_section(model: LabModel) -> ReportSection {
     let ms = |us: u64| format!("{:.1} ms", us as f64 / 1e3);
     let row = |(node, stats): (&NodeName, &ReadStats)| {
         let visible_after = stats.visibility_delay_us(99).map_or("–".to_owned(), ms);

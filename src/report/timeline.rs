@@ -1,9 +1,9 @@
 //! The timeline of each incident as SVG: the diagram of the screen, with a column for each pixel.
 
-use replab_model::Model;
-use replab_model::diagnosis::incident::archive::{self, ArchiveLanes};
-use replab_model::diagnosis::incident::diagram::{BracketKind, Diagram, LaneRow, PositionedBracket};
-use replab_model::diagnosis::incident::lanes::{LaneState, SpanDetail};
+use replab_model::LabModel;
+use replab_model::cluster::incident::archive::{self, ArchiveLanes};
+use replab_model::cluster::incident::diagram::{BracketKind, Diagram, LaneRow, PositionedBracket};
+use replab_model::cluster::incident::lanes::{LaneState, SpanDetail};
 
 use crate::chart::{LEFT, RIGHT, TICK_PIXELS, WIDTH, draw_time_axis};
 use crate::markup::Markup;
@@ -23,10 +23,10 @@ const CHARACTER: usize = 8;
 const MAX_BRACKET_ROWS: usize = 6;
 
 /// Writes nothing if nothing has happened to the group.
-pub(super) fn write_incidents(page: &mut Markup, model: Model) {
+pub(super) fn write_incidents(page: &mut Markup, model: LabModel) {
     let log = &model.group.incidents;
     let count = model.incidents.incidents.len();
-    let mut lanes = ArchiveLanes::new(model, log);
+    let mut lanes = ArchiveLanes::new(model.state(), log);
     if count == 0 && lanes.period.is_none() {
         return;
     }
@@ -40,7 +40,8 @@ pub(super) fn write_incidents(page: &mut Markup, model: Model) {
 
     if lanes.period.is_some() {
         let diagram = log.diagram_with_archive(&lanes, log.incident_at(model.shared.now), None, columns, TICK_PIXELS);
-        let reach = archive::describe_reach(model, usize::MAX).map_or(String::new(), |text| format!(": {text}"));
+        let reach =
+            archive::describe_reach(model.state(), usize::MAX).map_or(String::new(), |text| format!(": {text}"));
         draw(page, &diagram, &format!("Backups and the archive{reach}"));
         lanes.period = None;
     }

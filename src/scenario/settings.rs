@@ -133,7 +133,7 @@ pub fn check_value(name: &str, value: &str, when: SettingContext) -> Result<(), 
             error("needs a restart to change; set it in [settings], for the whole lesson")
         }
         (.., "bool") if !is_bool(value) => error(&format!("must be on or off, not `{value:.30}`")),
-        (.., "integer" | "real") => match setting.check_number(value.trim()) {
+        (.., "integer" | "real") => match check_number(&setting, value.trim()) {
             Ok(()) => Ok(()),
             Err(expected) => error(&format!("must be {expected}, not `{value:.30}`")),
         },
@@ -162,53 +162,55 @@ fn has_exponent(value: &str) -> bool {
     value.parse::<f64>().is_ok_and(f64::is_finite) && value.contains(['e', 'E'])
 }
 
-impl SettingInfo<'_> {
-    /// The error says what the value should be.
-    fn check_number(&self, value: &str) -> Result<(), String> {
-        // Hexadecimal, octal or with an exponent: valid, but too rare to be checked.
-        let follows_radix_zero = |c: char| matches!(c, 'x' | 'X') || c.is_ascii_digit();
-        if value
-            .strip_prefix('0')
-            .is_some_and(|rest| rest.starts_with(follows_radix_zero))
-            || has_exponent(value)
-        {
-            return Ok(());
-        }
-
-        let (digits, unit) = units::split_number_and_unit(value);
-        // Some sizes are counted in pages of 8 kB.
-        let (base, pages) = if self.unit == "8kB" { ("kB", 8) } else { (self.unit, 1) };
-        let known = [SIZES, TIMES]
-            .into_iter()
-            .find(|known| units::unit_factor(known, base).is_some())
-            .unwrap_or_default();
-        let scale = match (unit, units::unit_factor(known, unit), units::unit_factor(known, base)) {
-            ("", ..) => 1.0,
-            (_, Some(this), Some(base)) => this as f64 / (base * pages) as f64,
-            _ if known.is_empty() => return Err("a plain number".to_owned()),
-            _ => return Err(format!("a number with one of {}", units::list_unit_names(known))),
-        };
-        let Ok(number) = digits.parse::<f64>() else {
-            return Err("a number".to_owned());
-        };
-
-        // PostgreSQL rounds integers.
-        let number = number * scale;
-        let tolerance = if self.kind == "integer" { 0.5 } else { 0.0 };
-        let below = self.min.is_some_and(|least| number < least - tolerance);
-        let above = self.max.is_some_and(|greatest| number > greatest + tolerance);
-        if !below && !above {
-            return Ok(());
-        }
-
-        let limit_text = |limit: Option<f64>| limit.map_or(String::new(), |n| n.to_string());
-        let least = limit_text(self.min);
-        let greatest = limit_text(self.max);
-        let unit = if self.unit.is_empty() {
-            String::new()
-        } else {
-            format!(" (in {})", self.unit)
-        };
-        Err(format!("from {least} to {greatest}{unit}"))
+/// The error says what the value should be.
+fn check_number(setting: &SettingInfo, value: &str) -> Result<(), String> {
+    // Hexadecimal, octal or with an exponent: valid, but too rare to be checked.
+    let follows_radix_zero = |c: char| matches!(c, 'x' | 'X') || c.is_ascii_digit();
+    if value
+        .strip_prefix('0')
+        .is_some_and(|rest| rest.starts_with(follows_radix_zero))
+        || has_exponent(value)
+    {
+        return Ok(());
     }
+
+    let (digits, unit) = units::split_number_and_unit(value);
+    // Some sizes are counted in pages of 8 kB.
+    let (base, pages) = if setting.unit == "8kB" {
+        ("kB", 8)
+    } else {
+        (setting.unit, 1)
+    };
+    let known = [SIZES, TIMES]
+        .into_iter()
+        .find(|known| units::unit_factor(known, base).is_some())
+        .unwrap_or_default();
+    let scale = match (unit, units::unit_factor(known, unit), units::unit_factor(known, base)) {
+        ("", ..) => 1.0,
+        (_, Some(this), Some(base)) => this as f64 / (base * pages) as f64,
+        _ if known.is_empty() => return Err("a plain number".to_owned()),
+        _ => return Err(format!("a number with one of {}", units::list_unit_names(known))),
+    };
+    let Ok(number) = digits.parse::<f64>() else {
+        return Err("a number".to_owned());
+    };
+
+    // PostgreSQL rounds integers.
+    let number = number * scale;
+    let tolerance = if setting.kind == "integer" { 0.5 } else { 0.0 };
+    let below = setting.min.is_some_and(|least| number < least - tolerance);
+    let above = setting.max.is_some_and(|greatest| number > greatest + tolerance);
+    if !below && !above {
+        return Ok(());
+    }
+
+    let limit_text = |limit: Option<f64>| limit.map_or(String::new(), |n| n.to_string());
+    let least = limit_text(setting.min);
+    let greatest = limit_text(setting.max);
+    let unit = if setting.unit.is_empty() {
+        String::new()
+    } else {
+        format!(" (in {})", setting.unit)
+    };
+    Err(format!("from {least} to {greatest}{unit}"))
 }

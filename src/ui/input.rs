@@ -2,7 +2,7 @@
 
 use replab_model::cluster::journal::Tone;
 use replab_model::cluster::messages::Playback;
-use replab_model::{Lab, LabStage, Model};
+use replab_model::{Lab, LabModel, LabStage};
 
 use crate::input::bindings::binding::{KeyBinding, KeyHandler, PANELS_ARE_HIDDEN};
 use crate::input::bindings::next_steps::node_for_keys;
@@ -91,7 +91,7 @@ impl View {
             KeyInput::Key(key) if self.windows.is_empty() => Some(key),
             _ => None,
         };
-        let is_rereading = lab.shared.script.as_ref().is_some_and(|script| script.reread.is_some());
+        let is_rereading = lab.script().is_some_and(|script| script.reread.is_some());
         match &self.past {
             Some(past) if let Some(seek) = key.and_then(|key| past::seek_for_key(key, past)) => self.seek(lab, seek),
             Some(past) if past.live => self.navigate_past(lab, input, key, "viewing the past: t returns to now"),
@@ -257,7 +257,7 @@ impl View {
     }
 
     /// Ctrl-C asks once; the second one quits.
-    fn handle_ctrl_c(&mut self, model: Model) -> Option<Intent> {
+    fn handle_ctrl_c(&mut self, model: LabModel) -> Option<Intent> {
         let has_asked = self
             .top_window::<ConfirmWindow>()
             .is_some_and(|window| window.question == Confirmation::Quit);

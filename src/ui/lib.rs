@@ -7,7 +7,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Color;
 use replab_model::lessons::script::HighlightTarget;
-use replab_model::{Lab, LabStage, Model};
+use replab_model::{Lab, LabModel, LabStage};
 
 use crate::panels::{
     commits, comparison, console, graphs, journal, lesson, patroni, reads, replication, rule_text, slots, timeline,
@@ -217,7 +217,7 @@ fn draw_panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) -> Shortfal
 }
 
 /// None for a panel that draws its own frame.
-fn frame_title(panel: Panel, model: Model, view: &View) -> Option<String> {
+fn frame_title(panel: Panel, model: LabModel, view: &View) -> Option<String> {
     Some(match panel {
         Panel::Writes => title_with_group_name(&writes::title(model), model),
         Panel::Reads => title_with_group_name(&reads::title(model), model),
@@ -233,7 +233,7 @@ fn frame_title(panel: Panel, model: Model, view: &View) -> Option<String> {
 }
 
 /// "Writes · 8 clients" is "Writes of a · 8 clients" in a lab of several groups.
-fn title_with_group_name(title: &str, model: Model) -> String {
+fn title_with_group_name(title: &str, model: LabModel) -> String {
     let Some(group) = &model.group_name else {
         return title.to_owned();
     };

@@ -10,7 +10,7 @@ use replab_model::cluster::journal::{Actor, EntryKind, JournalEntry};
 use replab_model::commands::routing::would_accept;
 use replab_model::lessons::condition::Condition;
 use replab_model::vocabulary::text::capitalize;
-use replab_model::{Lab, Model, Stamp};
+use replab_model::{Lab, LabModel, Stamp};
 
 use crate::input::bindings::instructions::instructions_for;
 use crate::text::prose;
@@ -171,12 +171,12 @@ impl Suggestions {
     }
 
     /// Whether the closing text is due. The last suggestion may leave a fault on purpose, for that text to refer to.
-    pub fn is_closing(&self, model: Model) -> bool {
+    pub fn is_closing(&self, model: LabModel) -> bool {
         self.is_closing_true && !self.has_moved_on(model) && count_troubles(model) <= self.own_troubles
     }
 
     /// Whether the user has given a command since the closing text appeared.
-    fn has_moved_on(&self, model: Model) -> bool {
+    fn has_moved_on(&self, model: LabModel) -> bool {
         let is_command =
             |entry: &JournalEntry| entry.actor != Actor::Lab && matches!(entry.kind, EntryKind::Command(_));
         let journal = &model.shared.journal;
@@ -185,7 +185,7 @@ impl Suggestions {
     }
 
     /// What to say while there is nothing to try, and nothing to repair.
-    fn last_text(&self, model: Model) -> &str {
+    fn last_text(&self, model: LabModel) -> &str {
         if self.has_moved_on(model) {
             ALL_DONE
         } else if self.is_closing_true {
@@ -233,7 +233,7 @@ fn finished_command(entry: &JournalEntry) -> Option<&Command> {
     }
 }
 
-fn count_troubles(model: Model) -> usize {
+fn count_troubles(model: LabModel) -> usize {
     model.troubles().iter().filter(|trouble| !trouble.is_warning()).count()
 }
 
@@ -249,8 +249,10 @@ fn is_suggested(command: &Command, suggestion: &Suggestion, lab: &Lab) -> bool {
 
 fn all_hold(conditions: &[Condition], lab: &Lab) -> bool {
     conditions.iter().all(|condition| {
-        let group = lab.iter().find(|model| condition.metric().belongs_to_group(*model));
-        group.is_some_and(|model| condition.holds_with_value(model).0)
+        let group = lab
+            .iter()
+            .find(|model| condition.metric().belongs_to_group(model.state()));
+        group.is_some_and(|model| condition.holds_with_value(model.state()).0)
     })
 }
 
@@ -266,7 +268,7 @@ pub(crate) fn needed_height(width: u16, view: &View) -> u16 {
     }
 }
 
-pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, area: Rect, model: LabModel, view: &View) {
     let Some(all) = &view.suggestions else { return };
     if area.is_empty() {
         return;

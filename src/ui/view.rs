@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use ratatui::buffer::Buffer;
+use replab_model::cluster::incident::IncidentLog;
 use replab_model::cluster::journal::Tone;
-use replab_model::diagnosis::incident::IncidentLog;
 use replab_model::lessons::condition::{Condition, Metric, QuantityValue};
 use replab_model::lessons::script::{HighlightTarget, ScreenPart, Script};
-use replab_model::{Lab, Model, Node, NodeName, Stamp};
+use replab_model::{Lab, LabModel, Node, NodeName, Stamp};
 
 use crate::class::agenda::Agenda;
 use crate::class::{ClassStatus, Schedule};
@@ -98,20 +98,20 @@ impl Panel {
     ];
 
     /// The panels that there are now, in the order of Tab.
-    pub(super) fn all_available(model: Model) -> Vec<Self> {
+    pub(super) fn all_available(model: LabModel) -> Vec<Self> {
         let mut all = Self::ALL;
         // The lesson, the last of them, comes first.
         all.rotate_right(1);
         // A sandbox shows the timeline already, so Tab goes through the others, and ends there.
-        if model.shared.script.is_none() {
+        if model.script().is_none() {
             all.sort_by_key(|panel| *panel == Self::Timeline);
         }
         all.into_iter().filter(|panel| panel.is_available(model)).collect()
     }
 
-    pub(super) fn is_available(self, model: Model) -> bool {
+    pub(super) fn is_available(self, model: LabModel) -> bool {
         match self {
-            Self::Lesson => model.shared.script.is_some(),
+            Self::Lesson => model.script().is_some(),
             Self::Transcript => !crate::panels::transcript::entries(model).is_empty(),
             Self::Patroni => model.patroni.is_some(),
             Self::Reads => model.readers.plan.is_some(),
@@ -153,7 +153,7 @@ impl Panel {
     }
 
     /// The lines with which the timeline or a graph shows everything, its frame included; None for other panels.
-    pub fn wanted_height(self, model: Model) -> Option<u16> {
+    pub fn wanted_height(self, model: LabModel) -> Option<u16> {
         match self {
             Self::Timeline => Some(crate::panels::timeline::needed_height(model)),
             Self::Lag | Self::Latency | Self::Throughput => Some(crate::panels::graphs::NEEDED_HEIGHT),
@@ -219,10 +219,10 @@ pub trait Window: Any + Debug + Send {
         None
     }
 
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View);
+    fn draw(&self, buf: &mut Buffer, model: LabModel, view: &View);
 
     /// Takes a key. Meanwhile the window isn't among those of the view.
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome;
+    fn key(&mut self, key: Key, model: LabModel, view: &mut View) -> WindowOutcome;
 
     /// Returns the line that takes pasted text, if there is one.
     fn input_line(&mut self) -> Option<&mut InputLine> {
@@ -381,13 +381,13 @@ impl View {
 
     /// The selected node: the one chosen, else the primary, else the first. After its removal from a sandbox, there is
     /// none.
-    pub fn selected_node<'a>(&self, model: Model<'a>) -> Option<&'a Node> {
+    pub fn selected_node<'a>(&self, model: LabModel<'a>) -> Option<&'a Node> {
         let chosen = self.node.as_ref().and_then(|name| model.group.node(name));
         let was_removed = self
             .node
             .as_ref()
             .is_some_and(|name| model.removed_nodes.contains(name));
-        if was_removed && model.shared.script.is_none() {
+        if was_removed && model.script().is_none() {
             return chosen;
         }
         chosen
@@ -403,13 +403,13 @@ impl View {
     }
 
     /// The selected node, for a key that needs one.
-    pub(super) fn require_selected_node<'a>(&self, model: Model<'a>) -> KeyResult<&'a Node> {
+    pub(super) fn require_selected_node<'a>(&self, model: LabModel<'a>) -> KeyResult<&'a Node> {
         self.selected_node(model)
             .ok_or_else(|| "no node is selected: ↑ and ↓ select one".to_owned())
     }
 
     /// The selected node, if this is the group shown: the cluster panel draws the others, too.
-    pub(super) fn selected_node_in_group<'a>(&self, model: Model<'a>) -> Option<&'a NodeName> {
+    pub(super) fn selected_node_in_group<'a>(&self, model: LabModel<'a>) -> Option<&'a NodeName> {
         let is_marked = model.number == self.group && (self.medium.has_keys() || self.node.is_some());
         if !is_marked {
             return None;
@@ -418,20 +418,20 @@ impl View {
     }
 
     /// Whether the lesson has a panel.
-    pub(super) fn has_lesson(&self, model: Model) -> bool {
-        model.shared.script.is_some() && self.medium != Medium::Page
+    pub(super) fn has_lesson(&self, model: LabModel) -> bool {
+        model.script().is_some() && self.medium != Medium::Page
     }
 
     /// Whether a task hides everything but its text and the shells. A page shows no shell, so it has the panels. An earlier
     /// text whose screen is unknown has none either, because the live cluster could contradict it.
-    pub(super) fn hides_panels(&self, model: Model) -> bool {
-        let script = model.shared.script.as_ref();
+    pub(super) fn hides_panels(&self, model: LabModel) -> bool {
+        let script = model.script();
         let lacks_screen = script.is_some_and(|script| script.reread.is_some() && !script.has_earlier_screen);
         self.has_lesson(model) && (lacks_screen || model.shared.disclosure().hides_panels)
     }
 
     /// Whether a maximised panel covers the lesson's text.
-    pub(super) fn hides_lesson(&self, model: Model) -> bool {
+    pub(super) fn hides_lesson(&self, model: LabModel) -> bool {
         self.zoom && !self.large && self.focus != Panel::Lesson && self.has_lesson(model)
     }
 
@@ -506,21 +506,13 @@ impl View {
         let model = lab.group_at(self.group);
 
         self.drop_outdated_toast(model);
-        self.shows_earlier_text = model
-            .shared
-            .script
-            .as_ref()
-            .is_some_and(|script| script.reread.is_some());
+        self.shows_earlier_text = model.script().is_some_and(|script| script.reread.is_some());
 
-        let text = model.shared.script.as_ref().and_then(Script::displayed_text_index);
+        let text = model.script().and_then(Script::displayed_text_index);
         let is_new_text = std::mem::replace(&mut self.shown_text_step, text) != text;
         if is_new_text {
             // Another program can play the lesson without pressing a key.
-            if lab
-                .shared
-                .lesson()
-                .is_some_and(|script| script.page_number_and_total().0 > 1)
-            {
+            if lab.lesson().is_some_and(|script| script.page_number_and_total().0 > 1) {
                 self.agenda = None;
             }
             self.scroll.remove(&Panel::Lesson);
@@ -532,7 +524,7 @@ impl View {
             self.focus_what_lesson_mentions(lab);
         }
 
-        let step = model.shared.script.as_ref().map(|script| script.at);
+        let step = model.script().map(|script| script.at);
         if std::mem::replace(&mut self.last_frame_step, step) != step {
             self.is_node_chosen = false;
         }
@@ -549,7 +541,7 @@ impl View {
 
     /// Shows the group that a new text mentions, and the part that it points at, whatever was focused before.
     fn focus_what_lesson_mentions(&mut self, lab: &Lab) {
-        let Some(script) = &lab.shared.script else { return };
+        let Some(script) = lab.script() else { return };
         let marked = script.highlights();
         let highlighted_group = marked.iter().find_map(|target| match target {
             HighlightTarget::Node(name) => lab.group_index_of_node(name),
@@ -586,7 +578,7 @@ impl View {
     }
 
     /// A metric's current value, even for a group that isn't shown.
-    pub(super) fn metric(&self, metric: &Metric, model: Model) -> String {
+    pub(super) fn metric(&self, metric: &Metric, model: LabModel) -> String {
         // As in the panels, the heartbeat alone is no lag.
         if metric.quantity_name() == "replay_lag"
             && let Some(name) = metric.node()
@@ -599,15 +591,15 @@ impl View {
         self.cross_group_values
             .get(&metric.to_string())
             .cloned()
-            .unwrap_or_else(|| metric.describe_current(model))
+            .unwrap_or_else(|| metric.describe_current(model.state()))
     }
 
     /// A goal's target and its current state.
-    pub(super) fn describe_goal(&self, condition: &Condition, model: Model) -> String {
+    pub(super) fn describe_goal(&self, condition: &Condition, model: LabModel) -> String {
         self.cross_group_values
             .get(&condition.text)
             .cloned()
-            .unwrap_or_else(|| condition.describe_progress(model))
+            .unwrap_or_else(|| condition.describe_progress(model.state()))
     }
 
     /// The topmost window, if it is of this kind.
@@ -632,10 +624,13 @@ fn cross_group_values(lab: &Lab) -> BTreeMap<String, String> {
     }
 
     let mut values = lab.lesson_metric_values();
-    if let Some(script) = &lab.shared.script {
+    if let Some(script) = lab.script() {
         for condition in script.current_goal_conditions() {
-            if let Some(model) = lab.iter().find(|model| condition.metric().belongs_to_group(*model)) {
-                values.insert(condition.text.clone(), condition.describe_progress(model));
+            if let Some(model) = lab
+                .iter()
+                .find(|model| condition.metric().belongs_to_group(model.state()))
+            {
+                values.insert(condition.text.clone(), condition.describe_progress(model.state()));
             }
         }
     }
@@ -644,7 +639,7 @@ fn cross_group_values(lab: &Lab) -> BTreeMap<String, String> {
 
 /// The number of the group that a metric belongs to, if it belongs to exactly one.
 fn only_group_of(metric: &Metric, lab: &Lab) -> Option<usize> {
-    let mut groups = (0..lab.group_count()).filter(|group| metric.belongs_to_group(lab.group_at(*group)));
+    let mut groups = (0..lab.group_count()).filter(|group| metric.belongs_to_group(lab.group_at(*group).state()));
     let first = groups.next()?;
     if groups.next().is_none() { Some(first) } else { None }
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use replab_model::cluster::command::Rate;
-use replab_model::cluster::messages::{self, InFlight, Msg, WriterPulse};
+use replab_model::cluster::messages::{self, Event, InFlight, WriterPulse};
 use replab_model::cluster::work::burst::Burst;
 use replab_model::cluster::work::ledger::Ack;
 use replab_model::cluster::work::readers::{ReadPulse, ReadTargets};
@@ -58,11 +58,14 @@ pub fn build_read_plan(
 }
 
 /// Starts forwarding a group's read metrics to the lab. The task ends with the readers or with the lab.
-pub fn spawn_read_metrics_forwarder(out: mpsc::Sender<Msg>, group: usize) -> (mpsc::Sender<ReadPulse>, JoinHandle<()>) {
+pub fn spawn_read_metrics_forwarder(
+    out: mpsc::Sender<Event>,
+    group: usize,
+) -> (mpsc::Sender<ReadPulse>, JoinHandle<()>) {
     let (sender, mut receiver) = mpsc::channel(CHANNEL_CAPACITY);
     let task = tokio::spawn(async move {
         while let Some(pulse) = receiver.recv().await {
-            if out.send(tag_with_group(group, Msg::Reads(pulse))).await.is_err() {
+            if out.send(tag_with_group(group, Event::Reads(pulse))).await.is_err() {
                 return;
             }
         }
@@ -70,36 +73,40 @@ pub fn spawn_read_metrics_forwarder(out: mpsc::Sender<Msg>, group: usize) -> (mp
     (sender, task)
 }
 
-fn tag_with_group(group: usize, msg: Msg) -> Msg {
-    if group == 0 { msg } else { Msg::Of(group, Box::new(msg)) }
+fn tag_with_group(group: usize, event: Event) -> Event {
+    if group == 0 {
+        event
+    } else {
+        Event::Of(group, Box::new(event))
+    }
 }
 
 /// Starts forwarding a group's write events to the lab. The task ends when all are forwarded, or with the lab.
 pub fn spawn_write_event_forwarder(
-    out: mpsc::Sender<Msg>,
+    out: mpsc::Sender<Event>,
     group: usize,
 ) -> (mpsc::Sender<WriterEvent>, JoinHandle<()>) {
     let (events, receiver) = mpsc::channel(CHANNEL_CAPACITY);
     (events, tokio::spawn(forward_events(receiver, out, group)))
 }
 
-async fn forward_events(mut receiver: mpsc::Receiver<WriterEvent>, out: mpsc::Sender<Msg>, group: usize) {
+async fn forward_events(mut receiver: mpsc::Receiver<WriterEvent>, out: mpsc::Sender<Event>, group: usize) {
     let mut metrics = WriterMetrics::default();
     let mut clock = skipping_interval(REPORT_INTERVAL);
     let mut since = Instant::now();
     loop {
-        let messages = tokio::select! {
+        let events = tokio::select! {
             event = receiver.recv() => match event {
                 Some(event) => metrics.record_event(event),
                 None => return,
             },
             _ = clock.tick() => {
                 let interval = std::mem::replace(&mut since, Instant::now()).elapsed();
-                vec![Msg::Pulse(metrics.take_periodic_report(interval))]
+                vec![Event::Pulse(metrics.take_periodic_report(interval))]
             }
         };
-        for msg in messages {
-            if out.send(tag_with_group(group, msg)).await.is_err() {
+        for event in events {
+            if out.send(tag_with_group(group, event)).await.is_err() {
                 return;
             }
         }
@@ -118,22 +125,22 @@ struct WriterMetrics {
 
 impl WriterMetrics {
     /// Consumes an event. Returns the messages that must not wait for the next report.
-    fn record_event(&mut self, event: WriterEvent) -> Vec<Msg> {
+    fn record_event(&mut self, event: WriterEvent) -> Vec<Event> {
         match event {
             WriterEvent::PendingWrites { tried, completed } => {
                 let acked = completed
                     .iter()
                     .filter(|(_, ack)| matches!(ack, Ack::Acked | Ack::AckedWithWarning));
                 self.commits += acked.map(|(range, _)| range.count()).sum::<u64>();
-                return vec![Msg::Tried(tried), Msg::Wrote(completed)];
+                return vec![Event::Tried(tried), Event::Wrote(completed)];
             }
-            WriterEvent::CommitLevel(level) => return vec![Msg::CommitLevel(level)],
+            WriterEvent::CommitLevel(level) => return vec![Event::CommitLevel(level)],
             WriterEvent::FirstAck(name) => {
                 if let Ok(node) = name.parse() {
-                    return vec![Msg::FirstAck(node)];
+                    return vec![Event::FirstAck(node)];
                 }
             }
-            WriterEvent::Marked(id) => return vec![Msg::Marked(id)],
+            WriterEvent::Marked(id) => return vec![Event::Marked(id)],
             WriterEvent::Latency(latency) => self.latency = (latency.count > 0).then_some(latency),
             WriterEvent::InFlight(writes) => {
                 let row = |(WriteId { client, seq }, ms)| InFlight {

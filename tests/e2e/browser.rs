@@ -51,7 +51,7 @@ fn a_lesson_plays_from_a_file_on_a_phone_a_laptop_and_a_projector() {
     let env = TestEnv::prepared(Backend::Process);
     run(&env, &["export", "07", "--page", "07.html"]);
     let (_, recording) = shipped::find_shipped_recording("07").unwrap();
-    let script = RecordingIndex::load(recording).unwrap().1.shared.script.unwrap();
+    let script = RecordingIndex::load(recording).unwrap().1.script().cloned().unwrap();
     for (size, scheme) in [((390, 720), "light"), ((1280, 720), "light"), ((1920, 1080), "dark")] {
         let mut browser = Browser::start(size);
         browser.call(

@@ -264,7 +264,7 @@ say = "Hello two"
 /// The notes that the presenter must get at this step of [`TALK`].
 fn notes_at(step: usize) -> Notes {
     let script = replab_scenario::parse("talk", TALK).unwrap().script;
-    Notes::for_running_lesson(&reads(&script, step).shared).unwrap()
+    Notes::for_running_lesson(&reads(&script, step)).unwrap()
 }
 
 #[lab_test]

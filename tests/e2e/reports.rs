@@ -63,7 +63,7 @@ fn model(text: &str) -> Lab {
         result(false, 5_003, &evidence),
     ];
     script.at = 4;
-    model.shared.script = Some(script);
+    model.set_lesson(Some(script));
     model.groups[0].fault_log = vec![FaultSpan {
         kind: "down".into(),
         what: format!("p is down {text}"),
@@ -540,10 +540,10 @@ fn a_lessons_own_prose_is_rendered() {
         why: "W".into(),
     };
 
-    if let Some(script) = &mut model.shared.script {
+    model.edit_lesson(|script| {
         script.summary = "What *one* sees".into();
         script.steps[0] = step("**s1** will be `killed_now` & <b>gone</b>", StepKind::Ask(question));
-    }
+    });
 
     let page = text(ReportFormat::Html, &model);
     assert!(

@@ -173,7 +173,7 @@ async fn a_draft_waits_for_the_blocked_commit_and_checks_the_loss() {
         succeed(&env, "export try.replab --scenario talk.toml");
         succeed(&env, "play talk.toml --headless --record again.replab");
         let (_, end) = RecordingIndex::load(&fs::read(env.path().join("again.replab")).unwrap()).unwrap();
-        end.shared.script.unwrap()
+        end.script().cloned().unwrap()
     });
     let script = script.await.unwrap();
 

@@ -73,7 +73,7 @@ fn play(machine: &str, relays: &str, lesson: &str) {
     let expects_sidecar = machine.starts_with("wsl") && relays == "auto";
     assert_eq!(lab.shared.platform.sidecar_reason.is_some(), expects_sidecar);
     assert_eq!(lab.shared.platform.direct_links, None);
-    env.assert_gone(&[lab.shared.lab].into());
+    env.assert_gone(&[lab.shared.lab.clone()].into());
 }
 
 #[lab_test(short)]

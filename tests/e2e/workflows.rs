@@ -36,7 +36,7 @@ fn recordings_for_the_manual_get_todays_texts() {
             .script;
 
         let (copy, end) = with_texts_of(&today, &recording);
-        let played = end.shared.lesson().unwrap();
+        let played = end.lesson().unwrap();
         let kinds = |script: &Script| -> Vec<_> { script.steps.iter().map(|step| step.kind.clone()).collect() };
         assert!(kinds(played) == kinds(&today), "{lesson} has kept its old texts");
         if !played.is_over() || !Report::from_lab(&end).is_success() {

@@ -8,6 +8,7 @@ use replab_model::cluster::command::Command;
 use replab_model::cluster::messages::Msg;
 use replab_model::cluster::work::exam::{Grade, Trial};
 use replab_model::cluster::work::shop::ShopActivity;
+use replab_model::commands::by_hand::by_hand;
 use replab_model::lessons::script::{Script, Step, StepKind, StepProgress, StepResult};
 use replab_model::{Lab, update};
 use replab_scenario::SHIPPED;
@@ -38,7 +39,7 @@ fn labs_at(name: &str, is_wanted: impl Fn(&Step) -> bool) -> Vec<Lab> {
             script.started_at.is_some() && actions_before(&script.steps, script.at) >= actions_before(&today, at)
         };
         let mut links = lab.shared.links.clone();
-        while !lab.shared.script.as_ref().is_some_and(has_begun) {
+        while !lab.script().is_some_and(has_begun) {
             links = lab.shared.links.clone();
             let (now, msg) = messages.next().unwrap();
             update(&mut lab, now, msg);
@@ -47,19 +48,20 @@ fn labs_at(name: &str, is_wanted: impl Fn(&Step) -> bool) -> Vec<Lab> {
         let mut seen = lab.snapshot_at_lesson_step(at);
         // The step's own command has started already.
         seen.shared.links = links;
-        let script = seen.shared.script.as_mut().unwrap();
-        script.steps.clone_from(&today);
-        script.results.resize(
-            at,
-            StepResult {
-                ok: true,
-                ms: 0,
-                detail: String::new(),
-                wording: String::new(),
-                log_line: None,
-                after: 1,
-            },
-        );
+        seen.edit_lesson(|script| {
+            script.steps.clone_from(&today);
+            script.results.resize(
+                at,
+                StepResult {
+                    ok: true,
+                    ms: 0,
+                    detail: String::new(),
+                    wording: String::new(),
+                    log_line: None,
+                    after: 1,
+                },
+            );
+        });
         found.push(seen);
     }
     found
@@ -72,8 +74,8 @@ fn every_turn_shows_its_real_command_on_the_usual_screen() {
     for (name, _) in SHIPPED {
         for mut lab in labs_at(name, |step| step.by_learner) {
             turns += 1;
-            let script = lab.shared.script.as_mut().unwrap();
-            script.progress = StepProgress::AwaitingLearner(lab.shared.now);
+            let now = lab.shared.now;
+            lab.edit_lesson(|script| script.progress = StepProgress::AwaitingLearner(now));
             let drawn = picture(&lab, &view(), (80, 24));
             if !shows_real_command(&lab, &drawn) || drawn.contains("lines more") {
                 wrong.push(format!("{name}:\n{drawn}"));
@@ -91,8 +93,8 @@ fn every_turn_shows_its_real_command_on_the_usual_screen() {
 
 /// The lines to type, or the key that shows them; the statement; or else the key for an example. A crash only has its key.
 fn shows_real_command(lab: &Lab, drawn: &str) -> bool {
-    let script = lab.shared.script.as_ref().unwrap();
-    let to_type = script.lines_to_type(lab.first_group());
+    let script = lab.script().unwrap();
+    let to_type = script.lines_to_type(lab.first_group().state());
     if script
         .expected_command()
         .is_some_and(|command| command.to_string().starts_with("kill"))
@@ -124,7 +126,7 @@ fn shows_real_command(lab: &Lab, drawn: &str) -> bool {
 #[test]
 fn real_commands_name_the_servers_of_the_moment() {
     let by_hand = |lab: &Lab, command: &str| {
-        let lines = command.parse::<Command>().unwrap().by_hand(lab.first_group())?.lines;
+        let lines = by_hand(&command.parse::<Command>().unwrap(), lab.first_group().state())?.lines;
         Some(
             lines
                 .into_iter()
@@ -189,9 +191,11 @@ fn the_purpose_and_steps_of_most_recipes_fit_one_screen() {
 
         let lesson = format!("title = 'T'\nsummary = 'S'\nown_server = '{name}'\n[[step]]\nsay = 'Hello'");
         let mut lab = models::live(2, "");
-        lab.shared.script = reads(&replab_scenario::parse("t", &lesson).unwrap().script, 1)
-            .shared
-            .script;
+        lab.set_lesson(
+            reads(&replab_scenario::parse("t", &lesson).unwrap().script, 1)
+                .script()
+                .cloned(),
+        );
         let drawn = picture(&lab, &view(), (80, 24));
         let mut steps = recipe.commands.lines().chain(recipe.query.lines());
         if !(drawn.contains(&recipe.title) && steps.all(|line| drawn.contains(line))) {
@@ -229,9 +233,10 @@ fn recipes_and_the_key_for_the_others_are_seen_whole() {
             let mut lab = reads(&script, at);
             if at + 1 == script.steps.len() {
                 // The last one stays above the result, which takes a line more.
-                let script = lab.shared.script.as_mut().unwrap();
-                script.results.push(script.results[0].clone());
-                script.at += 1;
+                lab.edit_lesson(|script| {
+                    script.results.push(script.results[0].clone());
+                    script.at += 1;
+                });
             }
 
             let height = if step.is_recipe() { THREE_SCREENS } else { 24 };
@@ -261,7 +266,7 @@ fn a_key_shows_each_recipe_that_a_lesson_only_names() {
         let lab = reads(&replab_scenario::parse("t", &lesson).unwrap().script, 0);
         let mut view = view();
         press(&mut view, &lab, Key::Char('M'));
-        let pages = lab.shared.script.as_ref().unwrap().steps[0].related_recipes.len();
+        let pages = lab.script().unwrap().steps[0].related_recipes.len();
         let is_whole = (0..pages).any(|_| {
             let drawn = picture(&lab, &view, (80, THREE_SCREENS));
             let last_line = drawn.lines().take_while(|line| !line.contains("←→ recipes")).last();
@@ -310,10 +315,11 @@ fn a_teacher_names_recipes_and_writes_others() {
 #[test]
 fn the_screen_names_the_cause_of_an_incident_only_after_a_hint() {
     let mut lab = labs_at("41-commits-hang", |step| step.kind_name() == "task").remove(0);
-    let script = lab.shared.script.as_mut().unwrap();
-    script.at = script.steps.iter().position(|step| step.kind_name() == "goal").unwrap();
+    lab.edit_lesson(|script| {
+        script.at = script.steps.iter().position(|step| step.kind_name() == "goal").unwrap();
+    });
     for (hints, is_named) in [(0, false), (1, true)] {
-        lab.shared.script.as_mut().unwrap().hints = hints;
+        lab.edit_lesson(|script| script.hints = hints);
         let drawn = picture(&lab, &view(), (250, 70));
         assert_eq!(drawn.contains("called"), is_named, "{drawn}");
     }
@@ -385,7 +391,7 @@ fn patronis_switchover_is_not_the_learners_mistake() {
     let mut has_seen_stop = false;
     for (now, msg) in messages(&recording) {
         update(&mut lab, now, msg);
-        let script = lab.shared.script.as_mut().unwrap();
+        let script = lab.script().unwrap();
         if !script
             .current_step()
             .is_some_and(|step| step.by_learner && step.runs_shell())
@@ -394,11 +400,13 @@ fn patronis_switchover_is_not_the_learners_mistake() {
         }
 
         if !script.interactive {
-            script.interactive = true;
-            script.learner_acted = true;
-            script.progress = replab_model::lessons::script::StepProgress::AwaitingLearner(now);
+            lab.edit_lesson(|script| {
+                script.interactive = true;
+                script.learner_acted = true;
+                script.progress = replab_model::lessons::script::StepProgress::AwaitingLearner(now);
+            });
         }
-        assert_eq!(script.mistake, None);
+        assert_eq!(lab.script().unwrap().mistake, None);
         has_seen_stop |= lab.first_group().nodes.iter().any(replab_model::Node::is_down);
     }
     assert!(has_seen_stop);

@@ -1,9 +1,10 @@
 //! Drills without servers: their files, what the screen hides, student's copies, and the variants of the built-in ones.
 
 use replab_model::cluster::command::CommandOrigin;
+use replab_model::cluster::decisions::step_record::Solver;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::{Script, Solver, Step, StepKind};
+use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_scenario::{Consent, Edition, SHIPPED, StudentCopy};
 use replab_ui::input::keys::{Intent, Key};
 
@@ -113,7 +114,7 @@ fn panels_stay_hidden_until_why_is_asked_as_a_hint() {
     let mut lab = Lab::live(STEPS, true);
     lab.wait(2_000);
     let shows_panels = |lab: &Lab| [(80, 24), (160, 45)].map(|size| picture(&lab.model, &view(), size).contains(" p "));
-    assert!(lab.model.shared.script.as_ref().unwrap().has_open_task());
+    assert!(lab.model.script().unwrap().has_open_task());
     assert_eq!(shows_panels(&lab), [false, false]);
 
     let mut view = view();
@@ -129,7 +130,7 @@ fn panels_stay_hidden_until_why_is_asked_as_a_hint() {
     };
     lab.msg(Msg::Command(why.clone(), CommandOrigin::User));
     assert_eq!(shows_panels(&lab), [true, true]);
-    assert_eq!(lab.model.shared.script.as_ref().unwrap().hints_taken, 2);
+    assert_eq!(lab.model.script().unwrap().hints_taken, 2);
 }
 
 #[test]
@@ -137,9 +138,9 @@ fn the_shells_dont_give_the_broken_node_away() {
     let mut lab = Lab::live(STEPS, true);
     let mut script = script_for(SHIPPED.iter().find(|(name, _)| name.starts_with("73")).unwrap().1, 4);
     (script.interactive, script.at) = (true, script.goal_step_of_task(0));
-    lab.model.shared.script = Some(script);
+    lab.model.set_lesson(Some(script));
     assert!(lab.script().has_open_task());
-    assert_eq!(lab.script().shells_of_step(lab.model.first_group()), []);
+    assert_eq!(lab.script().shells_of_step(lab.model.first_group().state()), []);
 }
 
 #[test]

@@ -54,9 +54,9 @@ fn expected_texts(lab: &Lab, script: &Script, at: usize) -> Vec<String> {
         {
             let model = lab
                 .iter()
-                .find(|model| condition.metric().belongs_to_group(*model))
+                .find(|model| condition.metric().belongs_to_group(model.state()))
                 .unwrap();
-            expected.push(condition.metric().describe_current(model));
+            expected.push(condition.metric().describe_current(model.state()));
         }
     }
 
@@ -80,7 +80,7 @@ fn check_screens(name: &str, stops: &[(usize, Lab)]) -> Vec<String> {
         let mut view = View { size, ..view() };
         let mut dividers = BTreeSet::new();
         for (at, lab) in stops {
-            let script = lab.shared.script.as_ref().unwrap();
+            let script = lab.script().unwrap();
             view.sync_with_lesson(lab);
             let (buffer, mut omissions) = render_and_report(lab, &view);
             let screen = text(&buffer);
@@ -138,7 +138,7 @@ fn screen_that_the_console_covers(lab: &Lab) -> Option<String> {
     let (servers_before, was_cut, _) = draw(&view);
     press(&mut view, lab, Key::Char('i'));
     let (servers, is_cut, screen) = draw(&view);
-    let script = lab.shared.script.as_ref()?;
+    let script = lab.script()?;
     let may_have_pages = script.displayed_text_step()?.is_recipe() || script.disclosure().hides_panels;
     (servers < servers_before || (is_cut && !was_cut && !may_have_pages)).then_some(screen)
 }
@@ -156,19 +156,21 @@ fn check_screens_by_hand(name: &str, stops: &[(usize, Lab)]) -> Vec<String> {
         let mut view = View { size, ..view() };
         for (at, lab) in stops {
             let mut lab = lab.clone();
-            let script = lab.shared.script.as_mut().unwrap();
+            let script = lab.script().unwrap();
             let is_about_node = |target: &HighlightTarget| matches!(target, HighlightTarget::Node(_));
             let highlights = script.highlights();
             let needs_output = script.explains_output_of_previous_text()
                 && !highlights.is_empty()
                 && highlights.iter().all(is_about_node);
             let is_work = script.is_learners_turn() || script.steps[*at].kind_name() == "task";
-            script.transcript.clear();
-            script.learner.shells = view.terminals.all.len();
+            lab.edit_lesson(|script| {
+                script.transcript.clear();
+                script.learner.shells = view.terminals.all.len();
+            });
 
             view.sync_with_lesson(&lab);
             let model = lab.group_at(view.group);
-            let shells = lab.shared.script.as_ref().unwrap().shells_of_step(model);
+            let shells = lab.script().unwrap().shells_of_step(model.state());
             let (buffer, omissions) = render_and_report(&lab, &view);
             let screen = text(&buffer);
             let lacks_output = needs_output && !view.terminals.all.is_empty() && !screen.contains(phrases::SHELL_TITLE);
@@ -219,11 +221,11 @@ fn a_jump_shows_no_goal_of_a_task_that_it_passes() {
     let mut lab = stop_at(&read_along("08-sync-blocks"), |step| step.kind_name() == "task");
     assert!(picture(&lab, &view(), SMALL).contains("○ "));
 
-    let script = lab.shared.script.as_mut().unwrap();
-    script.jump = Some(Jump {
-        to: script.steps.len() - 1,
+    let jump = Jump {
+        to: lab.script().unwrap().steps.len() - 1,
         reset: Some(Vec::new()),
-    });
+    };
+    lab.edit_lesson(|script| script.jump = Some(jump));
     let screen = picture(&lab, &view(), SMALL);
     assert!(!screen.contains("○ "), "{screen}");
 }
@@ -231,8 +233,9 @@ fn a_jump_shows_no_goal_of_a_task_that_it_passes() {
 #[test]
 fn feedback_has_no_raw_backticks() {
     let mut lab = stop_at(&read_along("08-sync-blocks"), |step| step.kind_name() == "task");
-    let script = lab.shared.script.as_mut().unwrap();
-    script.goal.feedback = Some("Press `B` now".to_owned());
+    lab.edit_lesson(|script| {
+        script.goal.feedback = Some("Press `B` now".to_owned());
+    });
     let screen = picture(&lab, &view(), SMALL);
     assert!(screen.contains("Press B now"), "{screen}");
 }
@@ -264,7 +267,7 @@ fn the_other_lessons_show_their_evidence() {
 fn stop_at(stops: &[(usize, Lab)], is_wanted: impl Fn(&Step) -> bool) -> Lab {
     let found = stops
         .iter()
-        .find(|(at, lab)| is_wanted(&lab.shared.script.as_ref().unwrap().steps[*at]));
+        .find(|(at, lab)| is_wanted(&lab.script().unwrap().steps[*at]));
     found.unwrap().1.clone()
 }
 
@@ -273,7 +276,7 @@ fn the_output_of_a_printed_command_is_shown_where_it_is_discussed() {
     let by_hand = read_along("02-by-hand");
     let on_call = read_along("71-an-order-of-checks");
     for stops in [&by_hand, &on_call] {
-        let script = stops.last().unwrap().1.shared.script.as_ref().unwrap();
+        let script = stops.last().unwrap().1.script().unwrap();
         for (at, step) in script.steps.iter().enumerate() {
             if let StepKind::Say(text) | StepKind::Observe(text) = &step.kind {
                 for line in ShellLine::all_in(text) {
@@ -317,7 +320,7 @@ fn a_log_line_that_the_lesson_expects_is_shown() {
 #[test]
 fn large_text_keeps_the_highlighted_panel() {
     for (_, lab) in read_along("01-first-steps") {
-        if lab.shared.script.as_ref().unwrap().is_learners_turn() {
+        if lab.script().unwrap().is_learners_turn() {
             continue;
         }
         for size in SIZES {
@@ -337,12 +340,11 @@ fn large_text_keeps_the_highlighted_panel() {
 #[test]
 fn the_right_answer_is_green_after_a_wrong_one() {
     let mut lab = stop_at(&read_along("01-first-steps"), |step| step.kind_name() == "reveal");
-    let script = lab.shared.script.as_mut().unwrap();
+    let script = lab.script().unwrap();
     let asked_at = script.steps[script.at].revealed_question_index().unwrap();
     let question = script.question_at_step(asked_at).unwrap().clone();
-    script
-        .answers
-        .insert(asked_at, (question.answer + 1) % question.choices.len());
+    let wrong_choice = (question.answer + 1) % question.choices.len();
+    lab.edit_lesson(|script| script.answers.insert(asked_at, wrong_choice));
 
     let view = view();
     let (buffer, _) = render_and_report(&lab, &view);

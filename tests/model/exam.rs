@@ -638,7 +638,7 @@ fn the_shop_takes_only_hosts_of_the_lab_and_values_that_libpq_knows() {
             .map_err(|why| why.to_string());
         let answer = format!(
             "{:?}",
-            command.and_then(|command| check_admission(model.first_group(), &command))
+            command.and_then(|command| check_admission(model.first_group().state(), &command))
         );
         assert!(answer.contains(text), "{conninfo}: {answer}");
     }

@@ -2,6 +2,7 @@
 
 use replab_model::Lab;
 use replab_model::cluster::command::{Command, ShellLine};
+use replab_model::commands::by_hand::by_hand;
 use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_scenario::course::BUILT_IN;
 use replab_scenario::released;
@@ -70,7 +71,7 @@ enum Help {
 /// Each turn and task of the stage, with its help and the real commands that it takes.
 fn work_of_the_stage() -> Vec<(Help, String)> {
     let lab = crate::support::models::live(2, "");
-    let real_commands = |command: &Command| match command.by_hand(lab.first_group()) {
+    let real_commands = |command: &Command| match by_hand(&command, lab.first_group().state()) {
         Some(by_hand) => format!("{:?}", by_hand.lines),
         None => command.to_string(),
     };
@@ -153,9 +154,9 @@ fn every_turn_that_changes_the_cluster_is_judged_by_its_effect() {
 #[test]
 fn the_first_lesson_begins_with_the_learners_own_row() {
     let stops = read_along("01-first-steps");
-    let is_turn = |(_, lab): &(usize, Lab)| lab.shared.script.as_ref().unwrap().is_learners_turn();
+    let is_turn = |(_, lab): &(usize, Lab)| lab.script().unwrap().is_learners_turn();
     let first_turn = stops.iter().position(is_turn).unwrap();
-    let script = stops[first_turn].1.shared.script.as_ref().unwrap();
+    let script = stops[first_turn].1.script().unwrap();
     assert_eq!(script.page_number_and_total().0, 2);
 
     let screen = picture(&stops[first_turn + 2].1, &view(), (80, 24));

@@ -112,7 +112,7 @@ fn old_recordings_reach_the_same_final_state() {
             (text.last, text.acked),
             "{name}"
         );
-        let script = end.shared.script.as_ref().unwrap();
+        let script = end.script().unwrap();
         assert!(
             script.results.len() == script.steps.len() && script.results.iter().all(|step| step.ok),
             "{name}"

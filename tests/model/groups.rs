@@ -7,7 +7,7 @@ use replab_model::cluster::messages::{Effect, Msg};
 use replab_model::cluster::nodes::sample::{NodeState, Role, Sample};
 use replab_model::cluster::nodes::topology::{NodePlan, Topology};
 use replab_model::cluster::work::ledger::{Ack, IdRange};
-use replab_model::{LabStage, Model};
+use replab_model::{LabModel, LabStage};
 use replab_report::{EXTENSIONS, Report};
 use replab_ui::View;
 use replab_ui::input::keys::{Intent, Key, KeyInput};
@@ -61,8 +61,8 @@ fn sample_all(lab: &mut Lab) {
     }
 }
 
-fn groups(lab: &Lab) -> [Model<'_>; 2] {
-    let all: Vec<Model> = lab.model.iter().collect();
+fn groups(lab: &Lab) -> [LabModel<'_>; 2] {
+    let all: Vec<LabModel> = lab.model.iter().collect();
     all.try_into().unwrap()
 }
 

@@ -26,7 +26,7 @@ fn text(words: &str, at: &[&str]) -> Script {
 }
 
 fn reads(mut model: Lab, words: &str, at: &[&str]) -> Lab {
-    model.shared.script = Some(text(words, at));
+    model.set_lesson(Some(text(words, at)));
     model
 }
 
@@ -172,13 +172,13 @@ fn large_print_shows_the_essentials() {
     let steps = vec![observe(), action("kill p"), counts, action("verify"), observe()];
     let reported = |model: &mut Lab, at: usize| {
         let progress = StepProgress::Reading(model.shared.now);
-        model.shared.script = Some(Script {
+        model.set_lesson(Some(Script {
             at,
             progress,
             steps: steps.clone(),
             interactive: true,
             ..Script::default()
-        });
+        }));
 
         let drawn = picture(
             model,
@@ -236,7 +236,7 @@ fn large_print_prefers_the_loss() {
     let mut script = text("", &[]);
     script.steps[0].kind = StepKind::Observe("# Afterwards".into());
     script.steps[0].show = ["acked", "lost"].map(|metric| metric.parse().unwrap()).into();
-    model.shared.script = Some(script);
+    model.set_lesson(Some(script));
     let drawn = picture(
         &model,
         &View {
@@ -285,10 +285,10 @@ fn lesson_shows_one_panel() {
     for size in SIZES {
         let mut model = reads(models::frozen(), "One.", &["slots"]);
         let more = [text("Two.", &[]), text("Three.", &["waiting"])].map(|mut script| script.steps.remove(0));
-        model.shared.script.as_mut().unwrap().steps.extend(more);
+        model.edit_lesson(|script| script.steps.extend(more));
         let mut view = view();
         let mut shown = |at: usize, keys: &[Key]| {
-            model.shared.script.as_mut().unwrap().at = at;
+            model.edit_lesson(|script| script.at = at);
             view.sync_with_lesson(&model);
             for key in keys {
                 drop(view.handle_input(&model, KeyInput::Key(*key)));

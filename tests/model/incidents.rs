@@ -29,7 +29,7 @@ fn findings(lab: &Lab) -> BTreeSet<String> {
 }
 
 fn has_reached_task(lab: &Lab) -> bool {
-    lab.shared.script.as_ref().is_some_and(|script| {
+    lab.script().is_some_and(|script| {
         let mut reached = script.steps.iter().take(script.at + 1);
         reached.any(|step| matches!(step.kind, StepKind::Task(_)))
     })
@@ -49,7 +49,7 @@ fn lab_when(lesson: &str, has_arrived: fn(&Lab) -> bool) -> Lab {
     let mut lab = Lab::default();
     for (number, (at, msg)) in recorded.into_iter().enumerate().take(arrival + 1) {
         if number == arrival {
-            lab.shared.script = None;
+            lab.set_lesson(None);
         }
         update(&mut lab, at, msg);
     }
@@ -136,9 +136,10 @@ fn the_header_of_an_incident_names_no_cause() {
         }
 
         let mut cause_in_header = |interactive| {
-            let script = lab.shared.script.as_mut().unwrap();
-            let task = script.steps.iter().position(|step| step.hides_journal).unwrap();
-            (script.interactive, script.at) = (interactive, script.goal_step_of_task(task));
+            lab.edit_lesson(|script| {
+                let task = script.steps.iter().position(|step| step.hides_journal).unwrap();
+                (script.interactive, script.at) = (interactive, script.goal_step_of_task(task));
+            });
             let drawn = picture(&lab, &view(), (200, 50));
             let header: String = drawn.lines().take(3).collect();
             CAUSES.iter().any(|cause| header.contains(cause)).then_some(header)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use replab_model::vocabulary::steps::join_steps;
-use replab_model::{Lab, LabStage, Model, update};
+use replab_model::{Lab, LabModel, LabStage, update};
 use replab_scenario::SHIPPED;
 use replab_ui::view::View;
 
@@ -45,12 +45,9 @@ fn quotations(lab: &Lab) -> String {
         .values()
         .filter_map(|op| Some(op.command.as_ref()?.to_string()))
         .collect();
-    let statements = (
-        &shared.sql_results,
-        shared.script.as_ref().map(|script| &script.statements),
-    );
+    let statements = (&shared.sql_results, lab.script().map(|script| &script.statements));
     let patroni = &lab.groups[0].patroni;
-    let waits: Vec<_> = lab.iter().flat_map(Model::blocked_commits).collect();
+    let waits: Vec<_> = lab.iter().flat_map(|model| model.blocked_commits()).collect();
     let errors: Vec<_> = lab.groups.iter().map(|group| &group.writer.pulse.last_error).collect();
     let names: Vec<_> = lab.groups[0].nodes.iter().map(|node| &node.name).collect();
     let all = format!(
@@ -85,7 +82,7 @@ fn no_label_is_cut_in_any_recording() {
 
             let quotations = quotations(&lab);
             let mut sandbox = lab.clone();
-            sandbox.shared.script = None;
+            sandbox.set_lesson(None);
             assert_no_silent_cut(&sandbox);
             for (lab, size) in [&lab, &sandbox]
                 .into_iter()

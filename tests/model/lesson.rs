@@ -283,7 +283,7 @@ fn lesson_stops_when_its_action_fails() {
     assert_eq!(script.passed_and_failed_counts(), (0, 1), "what failed counts");
     assert_eq!(lab.model.last_kind(), EntryKind::Lesson);
     insta::assert_snapshot!(lab.model.shared.journal.entries().next_back().unwrap().text);
-    let notes = replab_ui::class::notes::Notes::for_running_lesson(&lab.model.shared).unwrap();
+    let notes = replab_ui::class::notes::Notes::for_running_lesson(&lab.model).unwrap();
     assert_eq!(
         (notes.step, notes.state.as_str(), &notes.next, &notes.next_note),
         (2, "stopped: it failed", &None, &None)
@@ -429,10 +429,7 @@ fn lesson_resumes_where_it_was_left() {
     lab.key(Playback::Next);
     assert_eq!(lab.script().at, 2);
     lab.key(Playback::Leave);
-    assert!(
-        lab.model.shared.script.is_none() && !lab.closed,
-        "its sessions stay open"
-    );
+    assert!(lab.model.script().is_none() && !lab.closed, "its sessions stay open");
     lab.wait_ms(60_000);
     lab.key(Playback::Return);
     assert_eq!(lab.script().at, 2, "what it waits for has its whole time again");

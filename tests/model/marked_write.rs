@@ -47,7 +47,7 @@ fn visibility(lab: &Lab) -> Vec<Visibility> {
     model
         .nodes
         .iter()
-        .map(|node| marked.visibility_on(node, model))
+        .map(|node| marked.visibility_on(node, model.state()))
         .collect()
 }
 

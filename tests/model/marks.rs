@@ -1,12 +1,12 @@
 //! Marks on the screen and keys that have misled people, in a simulated lab.
 
 use replab_model::cluster::command::Command;
+use replab_model::cluster::incident::lanes::{LaneOwner, LaneState};
 use replab_model::cluster::messages::Msg;
 use replab_model::cluster::nodes::sample::NodeState;
 use replab_model::cluster::nodes::topology::MAX_STANDBYS;
 use replab_model::commands::admit::check_admission;
 use replab_model::diagnosis::clients::ClientsState;
-use replab_model::diagnosis::incident::lanes::{LaneOwner, LaneState};
 use replab_model::diagnosis::situation::{Severity, Situation, Unsettled};
 use replab_ui::input::keys::{Key, KeyInput};
 use replab_ui::suggestions::{Suggestion, Suggestions};
@@ -73,7 +73,7 @@ fn no_kind_of_server_is_added_beyond_the_limit() {
     for (standbys, is_accepted) in [(MAX_STANDBYS - 1, true), (MAX_STANDBYS, false)] {
         let story = Story::new(standbys);
         for command in ["add n", "add n from s1", "add n fresh", "add n empty"] {
-            let admission = check_admission(story.lab.model.first_group(), &command.parse().unwrap());
+            let admission = check_admission(story.lab.model.first_group().state(), &command.parse().unwrap());
             assert_eq!(admission.is_ok(), is_accepted, "{command}: {admission:?}");
         }
     }

@@ -492,7 +492,8 @@ fn clients_of_a_dead_primary_move_and_return() {
         None,
         "it may only have been restarted"
     );
-    lab.model.advance_clock(Stamp(lab.model.shared.now.0 + 1_000_000));
+    let later = Stamp(lab.model.shared.now.0 + 1_000_000);
+    lab.model.advance_clock(later);
     let orders = writer_plans(&lab.msg(Msg::Tick));
     assert_eq!(orders, [(0, 0, Rate::PerSecond(20)), (1, 8, Rate::PerSecond(40))]);
     assert_eq!(lab.last_kind(), EntryKind::WriterTarget);
@@ -742,7 +743,7 @@ fn conflict_counters_are_reported_by_kind() {
     )));
     for holds in ["conflicts(a) = 47", "no_row(a) = 3", "origin_differs(a) = 12"] {
         let condition: replab_model::lessons::condition::Condition = holds.parse().unwrap();
-        assert!(condition.holds_with_value(lab.model.first_group()).0, "{holds}");
+        assert!(condition.holds_with_value(lab.model.first_group().state()).0, "{holds}");
     }
 }
 
@@ -814,7 +815,7 @@ fn a_key_leads_to_the_rows_that_groups_share() {
 #[test]
 fn the_key_for_the_next_shell_reaches_every_primary() {
     let mut lab = masters(3, 0).model;
-    lab.shared.script = Some(Script::default());
+    lab.set_lesson(Some(Script::default()));
     let mut view = view();
     let mut node = name("a");
     let mut visited = Vec::new();
@@ -847,7 +848,7 @@ fn a_turn_in_psql_names_the_primary_of_its_group() {
 
     let asks = |group| {
         let mut model = lab.model.clone();
-        model.shared.script = Some(script.clone());
+        model.set_lesson(Some(script.clone()));
         let mut view = View { group, ..view() };
         press(&mut view, &model, Key::Char('i'));
         picture(&model, &view, (250, 45))

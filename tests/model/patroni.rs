@@ -84,7 +84,7 @@ fn end_service(lab: &mut Lab, service: Service) {
 }
 
 fn refusal(lab: &Lab, command: &str) -> Option<String> {
-    check_admission(lab.model.first_group(), &command.parse().unwrap()).err()
+    check_admission(lab.model.first_group().state(), &command.parse().unwrap()).err()
 }
 
 #[test]

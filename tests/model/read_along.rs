@@ -70,7 +70,7 @@ fn with_current_texts(name: &str, messages: &Messages) -> Option<Messages> {
 }
 
 fn at(lab: &Lab) -> usize {
-    lab.shared.script.as_ref().map_or(0, |script| script.at)
+    lab.script().map_or(0, |script| script.at)
 }
 
 /// A recorded lesson that played automatically passes a text at once: the number of the message that did it, and the
@@ -82,7 +82,7 @@ fn texts(messages: &Messages) -> Option<Vec<(usize, Vec<usize>)>> {
         let before = at(&lab);
         update(&mut lab, *now, msg.clone());
         if at(&lab) > before {
-            let steps = &lab.shared.script.as_ref()?.steps;
+            let steps = &lab.script()?.steps;
             let is_passed_text = |step: usize| step < at(&lab) && steps[step].is_text();
             let is_new_turn = |step: usize| step > before && steps.get(step).is_some_and(|step| step.by_learner);
             let texts: Vec<usize> = (before..=at(&lab))
@@ -92,17 +92,15 @@ fn texts(messages: &Messages) -> Option<Vec<(usize, Vec<usize>)>> {
         }
     }
 
-    lab.shared
-        .script
-        .as_ref()
+    lab.script()
         .is_some_and(|script| script.results.len() == script.steps.len())
         .then_some(passed)
 }
 
 /// Makes the lesson wait for keys. A recorded lab may be waiting at a text for its panels, which a reader's doesn't.
 fn become_reader(lab: &mut Lab, now: Stamp) {
-    let script = lab.shared.script.as_mut().unwrap();
-    script.interactive = true;
+    lab.edit_lesson(|script| script.interactive = true);
+    let script = lab.script().unwrap();
     if !matches!(script.progress, StepProgress::Refreshing { .. }) {
         return;
     }
@@ -111,10 +109,11 @@ fn become_reader(lab: &mut Lab, now: Stamp) {
     let announces_turn =
         step.kind_name() == "say" && script.steps.get(script.at + 1).is_some_and(|next| next.by_learner);
     let needs_no_key = announces_turn || step.kind_name() == "task";
-    script.progress = match step.kind {
+    let progress = match step.kind {
         StepKind::Ask(_) => StepProgress::Asking(now),
         _ => StepProgress::Reading(now),
     };
+    lab.edit_lesson(|script| script.progress = progress);
     if needs_no_key {
         update(lab, now, Msg::Play(Playback::Next));
     }
@@ -144,7 +143,7 @@ pub fn read_along(name: &str) -> Vec<(usize, Lab)> {
 
             for text in texts {
                 while at(&read) < text {
-                    let asks = matches!(read.shared.script.as_ref().unwrap().progress, StepProgress::Asking(_));
+                    let asks = matches!(read.script().unwrap().progress, StepProgress::Asking(_));
                     let before = at(&read);
                     update(
                         &mut read,

@@ -83,7 +83,7 @@ fn every_learner_action_is_explained() {
         for (at, step) in script.steps.iter().enumerate().filter(|(_, step)| step.by_learner) {
             let mut model = reads(&script, at);
             let now = model.shared.now;
-            model.shared.script.as_mut().unwrap().progress = StepProgress::AwaitingLearner(now);
+            model.edit_lesson(|script| script.progress = StepProgress::AwaitingLearner(now));
             let drawn = picture(&model, &view(), (80, 24));
             let reported = words(&drawn);
             let asked = step.commands()[0].to_string();
@@ -114,8 +114,10 @@ fn blocked_action_is_not_requested() {
     let freezes = |step: &Step| step.by_learner && step.commands()[0].to_string() == "freeze s1";
     let mut model = reads(&script, script.steps.iter().position(freezes).unwrap());
     let now = model.shared.now;
-    let script = model.shared.script.as_mut().unwrap();
-    (script.progress, script.interfering_command) = (StepProgress::AwaitingLearner(now), Some("freeze s1".to_owned()));
+    model.edit_lesson(|script| {
+        (script.progress, script.interfering_command) =
+            (StepProgress::AwaitingLearner(now), Some("freeze s1".to_owned()));
+    });
     let reported = words(&picture(&model, &view(), (80, 24)));
     assert!(
         reported.contains("Your turn s1 is frozen") && reported.contains("Or Space resets the lab"),
@@ -170,11 +172,11 @@ fn a_small_screen_has_the_drawing() {
     use crate::support::models;
     let reads = |mut model: Lab, text: &str| {
         let steps = vec![Step::new("say", StepKind::Say(text.into()))];
-        model.shared.script = Some(Script {
+        model.set_lesson(Some(Script {
             steps,
             progress: StepProgress::Reading(model.shared.now),
             ..Script::default()
-        });
+        }));
         picture(&model, &view(), (80, 24))
     };
     let three = models::live(3, "ANY 1 (s1, s2, s3)");

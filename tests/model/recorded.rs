@@ -90,7 +90,7 @@ fn play(name: &str, recording: &[u8]) -> ReplayResult {
     let today = replab_scenario::load_for_edition(name, edition).unwrap().script.steps;
     ReplayResult {
         text,
-        script: end.shared.script.take().expect("a lesson"),
+        script: end.script().cloned().expect("a lesson"),
         today,
     }
 }

@@ -152,7 +152,7 @@ fn every_place_says_what_a_rejoin_discards_and_saves_it_first() {
     );
     assert_eq!(why.other_repair.unwrap().keeps, name("p"));
 
-    let dialog = confirmation_warning(model, &"rejoin p".parse().unwrap());
+    let dialog = confirmation_warning(model.state(), &"rejoin p".parse().unwrap());
     let file = lab.model.shared.next_dump_file(&name("p")).unwrap();
     assert!(dialog.contains(&file.path), "{dialog}");
     lab.command("heal");
@@ -182,7 +182,7 @@ fn a_failover_past_the_users_rows_asks_first() {
 fn a_task_hides_the_count() {
     let mut lab = after(FAILOVER, [Some(70), Some(3)]);
     let reveals = |lab: &Lab| {
-        let dialog = confirmation_warning(lab.model.first_group(), &"rejoin p".parse().unwrap());
+        let dialog = confirmation_warning(lab.model.first_group().state(), &"rejoin p".parse().unwrap());
         let mut view = view();
         press(&mut view, &lab.model, Key::Char('V'));
         let report = Report::from_lab(&lab.model).lost_transactions;
@@ -195,7 +195,8 @@ fn a_task_hides_the_count() {
     assert_eq!(reveals(&lab), [true; 3]);
 
     let task = "[[step]]\ntask = 'Repair it.'\ngoal = 'state(s1) = frozen'\nhint = ['o']\n[[step]]\nsolution = 1\ndo = 'pause'";
-    lab.model.shared.script = lesson_lab::Lab::live(task, true).model.shared.script;
+    lab.model
+        .set_lesson(lesson_lab::Lab::live(task, true).model.script().cloned());
     assert_eq!(reveals(&lab), [false; 3]);
 }
 

@@ -60,14 +60,14 @@ fn control_sequences_are_never_drawn() {
     let mut model = crate::support::models::lesson();
     crate::support::models::log(&mut model, 9.0, Actor::Lab, Tone::Bad, hostile, &[hostile]);
     model.shared.runtime = hostile.to_owned();
-    if let Some(script) = &mut model.shared.script {
+    model.edit_lesson(|script| {
         script.title = hostile.to_owned();
         let say = format!("# {hostile}\n\n`{hostile}`\n\n    {hostile}\n");
         let name = hostile.to_owned();
         let at = script.at;
         (script.steps[at].kind, script.steps[at].name) = (StepKind::Say(say), name);
         script.steps[at].chapter = Some(hostile.to_owned());
-    }
+    });
 
     for view in [
         view(),
@@ -116,16 +116,17 @@ fn an_unsafe_election_is_named_where_it_excuses_a_loss() {
 #[test]
 fn only_failed_checks_are_shown() {
     let mut model = crate::support::models::lesson();
-    let script = model.shared.script.as_mut().unwrap();
-    let condition = "verdict = sound".parse().unwrap();
-    script.steps[2].kind = StepKind::Expect {
-        condition,
-        within_ms: 0,
-        during_ms: 0,
-    };
-    script.results[2].detail = "writes are missing".into();
+    model.edit_lesson(|script| {
+        let condition = "verdict = sound".parse().unwrap();
+        script.steps[2].kind = StepKind::Expect {
+            condition,
+            within_ms: 0,
+            during_ms: 0,
+        };
+        script.results[2].detail = "writes are missing".into();
+    });
     assert!(!picture(&model, &view(), (160, 45)).contains("writes are missing"));
-    model.shared.script.as_mut().unwrap().results[2].ok = false;
+    model.edit_lesson(|script| script.results[2].ok = false);
     let drawn = picture(&model, &view(), (160, 45));
     assert!(drawn.contains("✖") && drawn.contains("writes are missing"), "{drawn}");
 }

@@ -2,6 +2,7 @@
 
 use replab_model::Lab;
 use replab_model::cluster::command::ShellLine;
+use replab_model::commands::by_hand::by_hand;
 use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_scenario::course::BUILT_IN;
 use replab_ui::input::keys::{Intent, Key};
@@ -27,7 +28,7 @@ fn narration(step: &Step) -> &str {
 }
 
 fn script(lab: &Lab) -> &Script {
-    lab.shared.script.as_ref().unwrap()
+    lab.script().unwrap()
 }
 
 #[test]
@@ -113,7 +114,8 @@ fn no_turn_explains_a_command_that_is_not_shown() {
         for (at, pair) in script.steps.windows(2).enumerate() {
             if pair[1].by_learner && narration(&pair[0]).contains("`-") && pair[0].kind_name() == "say" {
                 let lab = crate::readable::reads(&script, at);
-                let is_shown = pair[1].runs_shell() || pair[1].commands()[0].by_hand(lab.first_group()).is_some();
+                let is_shown =
+                    pair[1].runs_shell() || by_hand(&pair[1].commands()[0], lab.first_group().state()).is_some();
                 assert!(is_shown, "{}: {}", script.name, pair[0].name);
             }
         }
@@ -162,7 +164,14 @@ fn a_task_opens_the_shell_of_the_node_that_it_is_about() {
     let stops = read_along("59-fail-over-by-hand");
     let tasks = stops.iter().filter(|(_, lab)| script(lab).has_open_task());
     let first_shells: Vec<String> = tasks
-        .filter_map(|(_, lab)| Some(script(lab).shells_of_step(lab.first_group()).first()?.to_string()))
+        .filter_map(|(_, lab)| {
+            Some(
+                script(lab)
+                    .shells_of_step(lab.first_group().state())
+                    .first()?
+                    .to_string(),
+            )
+        })
         .collect();
     assert_eq!(first_shells, ["s1", "p", "s2"]);
 }

@@ -1,5 +1,6 @@
 //! The lab's situation: which one wins, how long it lasts, and where the screen shows it.
 
+use replab_model::cluster::incident::lanes::LaneState;
 use replab_model::cluster::messages::{HandoverResult, InFlight, Milestone, Msg, OpOutput, WriterPulse};
 use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, Observation};
 use replab_model::cluster::nodes::setup::Setup;
@@ -8,7 +9,6 @@ use replab_model::cluster::work::loss_estimate::LossEstimate;
 use replab_model::cluster::work::loss_status::{ClientLoss, Loss};
 use replab_model::cluster::work::verdict::Verdict;
 use replab_model::commands::admit::check_admission;
-use replab_model::diagnosis::incident::lanes::LaneState;
 use replab_model::diagnosis::situation::{Severity, Situation};
 use replab_model::{Lab, Lsn, OpId};
 use replab_ui::input::keys::Key;
@@ -295,7 +295,7 @@ fn a_standby_of_the_old_primary_has_a_problem_and_no_known_lag() {
     assert!(findings.iter().any(|finding| finding.symptom == Symptom::FollowsRival));
     assert!(model.lags().iter().all(|status| status.behind.is_none()));
 
-    let admission = check_admission(model, &"rejoin s2".parse().unwrap());
+    let admission = check_admission(model.state(), &"rejoin s2".parse().unwrap());
     assert!(admission.is_ok(), "{admission:?}");
 }
 

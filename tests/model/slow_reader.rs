@@ -9,7 +9,7 @@ use replab_scenario::course::BUILT_IN;
 use crate::read_along::check_lessons;
 
 fn script(lab: &Lab) -> &Script {
-    lab.shared.script.as_ref().unwrap()
+    lab.script().unwrap()
 }
 
 /// Lets half an hour pass. With `reaches_target`, the queries of the step give the values that it waits for.

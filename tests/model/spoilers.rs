@@ -55,7 +55,7 @@ fn find_spoilers(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
     let mut found = Vec::new();
     for (at, lab) in texts {
         let mut lab = lab.clone();
-        let script = lab.shared.script.as_mut().unwrap();
+        let mut script = lab.script().unwrap().clone();
         let chapter = script
             .chapter_of(*at)
             .map_or(String::new(), |(_, name)| name.to_owned());
@@ -88,6 +88,7 @@ fn find_spoilers(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
                 .collect();
         }
 
+        lab.set_lesson(Some(script));
         lab.advance_clock(Stamp(0));
         for (size, blank) in sizes.into_iter().zip(&blank) {
             let drawn = picture(&lab, &view(), size);
@@ -147,11 +148,11 @@ fn the_header_has_no_diagnosis_before_the_last_answer() {
         let later = Stamp(lab.shared.now.0 + 3_000_000);
         update(&mut lab, later, Msg::Tick);
         let mut without_questions = lab.clone();
-        let steps = &mut without_questions.shared.script.as_mut().unwrap().steps;
+        let steps = &lab.script().unwrap().steps;
         let Some(next_question) = steps[at + 1..].iter().position(|step| step.kind_name() == "ask") else {
             break;
         };
-        steps.truncate(at + 1 + next_question);
+        without_questions.edit_lesson(|script| script.steps.truncate(at + 1 + next_question));
 
         for diagnosis in ["pg_hba.conf", "initdb", "would wait", "BLOCKED"] {
             assert!(!header(&lab).contains(diagnosis), "{}", header(&lab));

@@ -7,6 +7,7 @@ use replab_model::cluster::messages::{Milestone, Msg, OpOutput};
 use replab_model::cluster::work::trace::{
     CommitTrace, SyncSnapshot, TraceClock, TraceEvent, TraceMessage, TraceOutcome, TracePlan, TracedStandby,
 };
+use replab_model::cluster::work::trace_wording;
 use replab_model::lessons::script::{Step, StepKind};
 use replab_model::vocabulary::terms::CommitLevel;
 use replab_model::{Lab, Lsn, OpId};
@@ -183,9 +184,11 @@ fn small_screen_keeps_each_stage_of_an_asynchronous_standby() {
     let script = replab_scenario::load("01").unwrap().script;
     let explains_replies = |step: &Step| matches!(&step.kind, StepKind::Observe(text) if text.contains("flushes"));
     let mut lab = lab_with(&[trace]);
-    lab.shared.script = reads(&script, script.steps.iter().position(explains_replies).unwrap())
-        .shared
-        .script;
+    lab.set_lesson(
+        reads(&script, script.steps.iter().position(explains_replies).unwrap())
+            .script()
+            .cloned(),
+    );
 
     let drawn = picture(&lab, &view(), (80, 24));
     let diagram = drawn.split_once(" text ").unwrap().0;
@@ -276,7 +279,7 @@ fn the_last_required_reply_releases_the_commit() {
             &[("s1", "p", s1, 30), ("s2", "p", s2, 10), ("s3", "p", s3, 20)],
             Some(ok_us),
         );
-        let summary = trace.summary(trace.reported_at);
+        let summary = trace_wording::summary(&trace, trace.reported_at);
         assert!(summary.contains(expected), "{rule}, {level}: {summary}");
     }
 }
@@ -290,7 +293,7 @@ fn a_small_diagram_has_every_reply_that_the_commit_needed() {
     ];
     let mut lab = lab_with(&[trace("ANY 2 (s1, s2, s3)", CommitLevel::On, &standbys, Some(5_100))]);
     let lesson = "title = 'T'\nsummary = 'S'\nstep = [{ say = 'Two replies.', at = ['trace'] }]";
-    lab.shared.script = Some(replab_scenario::parse("t", lesson).unwrap().script);
+    lab.set_lesson(Some(replab_scenario::parse("t", lesson).unwrap().script));
     for size in [(80, 24), (80, 23)] {
         let drawn = picture(&lab, &view(), size);
         let (before_ok, _) = drawn.split_once("─ OK ─").expect(&drawn);
@@ -305,7 +308,10 @@ fn a_small_diagram_has_every_reply_that_the_commit_needed() {
 fn a_reply_with_two_stages_is_named_after_the_required_one() {
     let mut trace = trace("FIRST 1 (s1)", CommitLevel::On, &[("s1", "p", "sync", 0)], Some(2_000));
     trace.events.retain(|event| event.message != TraceMessage::Flushed);
-    assert_eq!(trace.label_of(trace.releasing_reply().unwrap()), "flushed");
+    assert_eq!(
+        trace_wording::label_of(&trace, trace.releasing_reply().unwrap()),
+        "flushed"
+    );
 }
 
 #[test]
@@ -336,7 +342,7 @@ fn a_blocked_commit_names_the_missing_replies() {
             None,
         );
         assert_eq!(
-            trace.summary(trace.reported_at.plus_ms(7_000)),
+            trace_wording::summary(&trace, trace.reported_at.plus_ms(7_000)),
             format!("The commit has been waiting 7.0 s for {expected}")
         );
     }
@@ -413,7 +419,7 @@ fn the_key_traces_and_the_arrows_step() {
 
     for event in &trace.events {
         view.handle_input(&lab, KeyInput::Key(Key::Down));
-        let sentence = trace.describe_event(event);
+        let sentence = trace_wording::describe_event(&trace, event);
         let drawn = picture(&lab, &view, SIZES[0]);
         assert!(
             crate::readable::words(&drawn).contains(&sentence),

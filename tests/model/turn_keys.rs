@@ -11,7 +11,7 @@ use crate::screens::{picture, press, view};
 
 /// Follows the instruction on the screen: selects the node, presses the key, and accepts what its window offers.
 pub fn named_keys_do_the_turn(lab: &Lab) -> bool {
-    let script = lab.shared.script.as_ref().unwrap();
+    let script = lab.script().unwrap();
     let Some(wanted) = script
         .expected_command()
         .filter(|command| command.shell_script().is_none())
@@ -38,7 +38,7 @@ pub fn named_keys_do_the_turn(lab: &Lab) -> bool {
         None if instruction(&view).starts_with("type :") => typed.clone(),
         None => return false,
     };
-    if script.asks_for_real_commands(lab.group_at(view.group)) {
+    if script.asks_for_real_commands(lab.group_at(view.group).state()) {
         assert_eq!(keys, [Key::Char('$')]);
         keys = typed;
     }

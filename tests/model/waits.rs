@@ -113,7 +113,7 @@ impl Lab {
         condition
             .parse::<replab_model::lessons::condition::Condition>()
             .unwrap()
-            .holds_with_value(self.model.first_group())
+            .holds_with_value(self.model.first_group().state())
             .0
     }
 }

@@ -124,7 +124,7 @@ fn identical_needs_the_whole_live_result_of_every_server() {
         !"watched(s1) = 1, a"
             .parse::<replab_model::lessons::condition::Condition>()
             .unwrap()
-            .holds_with_value(lab.model.first_group())
+            .holds_with_value(lab.model.first_group().state())
             .0
     );
 }

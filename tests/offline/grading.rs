@@ -20,8 +20,9 @@ use std::process::{Command, Output};
 
 use replab_homework::replay_hand_in;
 use replab_model::cluster::decisions::Decision;
+use replab_model::cluster::decisions::step_record::{Solver, StepRecord};
 use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::{HandIn, Solver, StepKind, StepRecord};
+use replab_model::lessons::script::{HandIn, StepKind};
 use replab_recording::{Entry, FORMAT, Header, encode_header, entries, read_header};
 use serde_json::{Value, json};
 

@@ -80,10 +80,7 @@ fn export(names: impl Iterator<Item = &'static str> + Send) {
             }
 
             let words = read(&page);
-            for line in texts(end.shared.script.as_ref().unwrap())
-                .iter()
-                .flat_map(|text| text.lines())
-            {
+            for line in texts(end.script().unwrap()).iter().flat_map(|text| text.lines()) {
                 let line = line.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
                 assert!(words.contains(&letters(line)), "{name} lacks: {line}");
             }

@@ -1,6 +1,6 @@
 //! The WAL archive on real servers: the lab's reports against `psql`, and against the files that a shell sees.
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::archive::ArchiveMode;
 use replab_model::cluster::journal::Tone;
 use replab_model::cluster::messages::WriterPlan;
@@ -25,7 +25,7 @@ everywhere! { WriterPlan { paused: true, ..WriterPlan::default() };
 async fn until_holds(harness: &mut Harness, condition: &str) {
     let condition: Condition = condition.parse().unwrap();
     harness
-        .until_true(&condition.text, |m| condition.holds_with_value(m).0)
+        .until_true(&condition.text, |m| condition.holds_with_value(m.state()).0)
         .await;
 }
 
@@ -190,7 +190,7 @@ async fn failover_leaves_a_hole_unless_standbys_archive(mut harness: Harness) {
         assert_eq!(lab.psql("s1", "SELECT failed_count FROM pg_stat_archiver").await, "0");
         assert_eq!(lab.model().archive.store.missing_segment_count(), holes, "{mode}");
         assert_eq!(lab.model().unarchived_writes(), Some(unarchived), "{mode}");
-        let has_hole = |m: Model| has_symptom(m, Symptom::CannotRestore);
+        let has_hole = |m: LabModel| has_symptom(m, Symptom::CannotRestore);
         lab.until_true(mode, |m| has_hole(m) == (holes > 0)).await;
         assert_listed(lab, "s1").await;
 
@@ -310,7 +310,7 @@ async fn archiving_by_hand_is_watched(mut harness: Harness) {
     harness.close().await;
 }
 
-fn has_symptom(model: Model, symptom: Symptom) -> bool {
+fn has_symptom(model: LabModel, symptom: Symptom) -> bool {
     model.findings().iter().any(|found| found.symptom == symptom)
 }
 

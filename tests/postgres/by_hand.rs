@@ -1,6 +1,6 @@
 //! What a DBA does with SQL and PostgreSQL's programs, without the lab's commands: the lab must follow it.
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
@@ -25,11 +25,11 @@ everywhere! { WriterPlan::default();
     long_chaos_3 [as_processes: Nightly];
 }
 
-fn status(model: Model, node: &str) -> StandbyStatus {
+fn status(model: LabModel, node: &str) -> StandbyStatus {
     model.standby_status(model.node(&name(node)).unwrap())
 }
 
-fn streams_from(model: Model, node: &str, upstream: &str) -> bool {
+fn streams_from(model: LabModel, node: &str, upstream: &str) -> bool {
     let status = status(model, node);
     status.upstream == Some(name(upstream)) && status.link == LinkStatus::Connected(Stream::Streaming)
 }
@@ -103,7 +103,7 @@ async fn sql_promotion_repointing_and_rule_are_followed(mut harness: Harness) {
     alter_system(&mut harness, "s2", "primary_slot_name", "").await;
     alter_system(&mut harness, "s2", "primary_conninfo", &conninfo).await;
     alter_system(&mut harness, "s1", "synchronous_standby_names", "other").await;
-    let is_sync = |m: Model| streams_from(m, "s2", "s1") && status(m, "s2").sync_state == Some(SyncState::Sync);
+    let is_sync = |m: LabModel| streams_from(m, "s2", "s1") && status(m, "s2").sync_state == Some(SyncState::Sync);
     harness
         .until_true("s2 to be the synchronous standby of s1", is_sync)
         .await;
@@ -278,7 +278,7 @@ async fn a_failover_and_a_rewind_in_the_shell_are_followed(mut harness: Harness)
 
 async fn a_subscription_between_two_servers_is_followed(mut harness: Harness) {
     let is = |state: &'static str| {
-        move |m: Model| {
+        move |m: LabModel| {
             m.worst_subscription(m.node(&name("x")).unwrap())
                 .map_or("none", |(_, now)| now)
                 == state
@@ -335,7 +335,7 @@ async fn host_lines_apply_to_a_standby_that_had_no_shell(mut harness: Harness) {
     shell(&mut harness, "p", reject).await;
     harness.command("restart s1").await;
 
-    let is_rejected = |model: Model| {
+    let is_rejected = |model: LabModel| {
         let s1 = model.node(&name("s1")).unwrap();
         s1.logs
             .iter()

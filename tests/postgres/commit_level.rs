@@ -1,6 +1,6 @@
 //! The lab's clients get their `synchronous_commit` from PostgreSQL, unless somebody has chosen one for them.
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::work::commit_level::LevelSource;
 use replab_model::vocabulary::terms::CommitLevel;
@@ -14,7 +14,7 @@ everywhere! { WriterPlan::default();
 
 /// s1 is synchronous and doesn't replay, so commits wait exactly if their level is `remote_apply`.
 async fn until_level(harness: &mut Harness, level: CommitLevel, source: LevelSource) {
-    let is_shown = |model: Model| model.writer.level() == level && model.writer.level_source() == source;
+    let is_shown = |model: LabModel| model.writer.level() == level && model.writer.level_source() == source;
     harness.until_true("the level", is_shown).await;
 
     if level == CommitLevel::RemoteApply {

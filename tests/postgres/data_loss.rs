@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::Rate;
 use replab_model::cluster::journal::EntryKind;
 use replab_model::cluster::messages::WriterPlan;
@@ -58,7 +58,7 @@ fn acked_ids(report: &str) -> HashSet<Id> {
     ids
 }
 
-fn unknown_ids(model: Model) -> HashSet<Id> {
+fn unknown_ids(model: LabModel) -> HashSet<Id> {
     let ids = |(client, set): (&u32, &Ranges)| {
         let client = *client;
         set.as_slice()
@@ -86,7 +86,7 @@ async fn rows(harness: &mut Harness, node: &str) -> HashSet<Id> {
         .collect()
 }
 
-fn acked(model: Model) -> u64 {
+fn acked(model: LabModel) -> u64 {
     model.ledger.counts().acked
 }
 
@@ -256,7 +256,7 @@ async fn a_synchronous_rule_loses_nothing(mut harness: Harness) {
 /// A guaranteed row is deleted outside the lab, which no rule can prevent: the lab must report the violation.
 async fn missing_guaranteed_write_fails_the_verdict(mut harness: Harness) {
     harness.command("sync first 1 (s1)").await;
-    let some = |m: Model| {
+    let some = |m: LabModel| {
         m.ledger
             .guaranteed
             .iter()
@@ -304,7 +304,7 @@ async fn all_wait_behind_a_cut(harness: &mut Harness) {
 }
 
 /// The age counts: a sample from before a cut may show eight commits that wait only for a moment.
-fn all_clients_are_stuck(model: Model) -> bool {
+fn all_clients_are_stuck(model: LabModel) -> bool {
     let waiting = model.commits_awaiting_standby();
     waiting.iter().filter(|commit| commit.age_us > 1_000_000).count() == 8
 }
@@ -390,13 +390,13 @@ async fn a_crash_alone_loses_what_was_not_flushed(mut harness: Harness) {
 
 /// The lesson is played to its end; what its report says is lost, `psql` misses too.
 async fn lesson_07_loss_matches_psql(mut harness: Harness) {
-    harness.session.lab.shared.script = Some(replab_scenario::load("07").unwrap().script);
+    harness
+        .session
+        .lab
+        .set_lesson(Some(replab_scenario::load("07").unwrap().script));
     harness
         .until_true("the lesson's end", |m| {
-            m.shared
-                .script
-                .as_ref()
-                .is_some_and(replab_model::lessons::script::Script::is_over)
+            m.script().is_some_and(replab_model::lessons::script::Script::is_over)
         })
         .await;
     let report = Report::from_group(harness.model());
@@ -436,7 +436,7 @@ async fn reinitialised_data_directory_ends_the_run() {
         .unwrap();
     drop(lab);
     harness.command("start p").await;
-    let reports = |m: Model| m.count(&EntryKind::OtherCluster(name("p")));
+    let reports = |m: LabModel| m.count(&EntryKind::OtherCluster(name("p")));
     harness.until_true("the lab to say so", |m| reports(m) > 0).await;
     harness.command("verify").await;
     assert_eq!(reports(harness.model()), 1, "{}", harness.journal());

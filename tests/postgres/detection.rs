@@ -9,7 +9,7 @@ use replab_model::cluster::failover::handover::HandoverKind;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::network::timeouts::TimeoutCountdown;
 use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::{Model, Node};
+use replab_model::{LabModel, Node};
 
 use crate::support::harness::{DEADLINE, Harness, name};
 
@@ -24,7 +24,7 @@ everywhere! { WriterPlan::default();
 /// fire later by any amount, so the bench `reactions` checks that.
 const SLACK: Duration = Duration::from_millis(900);
 
-fn s1(model: Model<'_>) -> &Node {
+fn s1(model: LabModel<'_>) -> &Node {
     model.group.node(&name("s1")).unwrap()
 }
 
@@ -47,7 +47,7 @@ async fn noticed(harness: &mut Harness, countdown: TimeoutCountdown, rows: &str)
 
     // The silence of interest lasts five seconds; a shorter one is just a busy server.
     let really = |c: &TimeoutCountdown| c.silent_ms > 2_000;
-    let mut on_sample = |m: Model| {
+    let mut on_sample = |m: LabModel| {
         counting.extend(
             m.link_timeout_countdowns()
                 .into_iter()
@@ -87,8 +87,8 @@ async fn noticed(harness: &mut Harness, countdown: TimeoutCountdown, rows: &str)
 async fn streams_again(harness: &mut Harness) {
     harness.until_psql("s1", RECEIVER, "1").await;
     let from = harness.model().shared.now;
-    let streams = |m: Model| m.standby_status(s1(m)).link == LinkStatus::Connected("streaming".into());
-    let sampled = |m: Model| m.node(&name("p")).unwrap().sampled_at > Some(from);
+    let streams = |m: LabModel| m.standby_status(s1(m)).link == LinkStatus::Connected("streaming".into());
+    let sampled = |m: LabModel| m.node(&name("p")).unwrap().sampled_at > Some(from);
     harness.until_true("s1 to stream", |m| sampled(m) && streams(m)).await;
     harness
         .until_true("nothing to count down", |m| m.link_timeout_countdowns().is_empty())
@@ -191,7 +191,7 @@ async fn one_way_cut_is_noticed_on_one_side(mut harness: Harness) {
 /// for dead.
 async fn check_detector_countdown(mut harness: Harness, fault: &str, cause: FailoverCause) {
     harness.command("auto-failover on timeout 3s no-fence").await;
-    let seen = |m: Model| {
+    let seen = |m: LabModel| {
         ["p", "s1", "s2"]
             .iter()
             .all(|n| m.detector.last_answered_at(&name(n)).is_some())
@@ -205,7 +205,7 @@ async fn check_detector_countdown(mut harness: Harness, fault: &str, cause: Fail
         .await;
     harness.command(fault).await;
     // A late probe starts another countdown for a moment.
-    let countdown = |m: Model| Some((m.shared.now, m.ms_until_failover().filter(|(why, _)| *why == cause)?));
+    let countdown = |m: LabModel| Some((m.shared.now, m.ms_until_failover().filter(|(why, _)| *why == cause)?));
     let (from, (reported, left)) = harness.until("the countdown", countdown).await;
     let detected = harness.until("the failover", |m| m.handovers.last()?.detected).await;
     let took = Duration::from_millis(detected.ms_since(from));

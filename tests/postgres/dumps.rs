@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::commands::admit::confirmation_warning;
-use replab_model::{Lab, Model, POSTGRES};
+use replab_model::{Lab, LabModel, POSTGRES};
 
 use crate::support::harness::{Harness, name};
 
@@ -31,7 +31,7 @@ fn next_file(harness: &Harness) -> PathBuf {
 async fn the_dump_is_named_private_and_outlives_the_lab(mut harness: Harness) {
     lose_a_row(&mut harness).await;
     let file = next_file(&harness);
-    let dialog = confirmation_warning(harness.model(), &"rejoin p".parse().unwrap());
+    let dialog = confirmation_warning(harness.model().state(), &"rejoin p".parse().unwrap());
     assert!(dialog.contains(file.to_str().unwrap()), "{dialog}");
 
     for command in ["rejoin p", "reset"] {
@@ -121,7 +121,7 @@ async fn the_advice_among_primaries_keeps_the_last_copy() {
         .await;
 
     let next = |lab: &Lab| {
-        let command = lab.iter().flat_map(Model::advice).next();
+        let command = lab.iter().flat_map(|model| model.advice()).next();
         let is_repaired = lab.status().healthy && lab.iter().all(|group| group.findings().is_empty());
         (lab.shared.ops.is_empty() && (command.is_some() || is_repaired)).then_some(command)
     };

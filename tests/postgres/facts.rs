@@ -5,7 +5,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::Rate;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
@@ -35,7 +35,7 @@ everywhere! { writer();
     version_differences [in_docker_17: Extended, in_docker_18: Extended, in_docker_19: Extended];
 }
 
-fn acked(m: Model) -> u64 {
+fn acked(m: LabModel) -> u64 {
     m.ledger.counts().acked
 }
 
@@ -47,7 +47,7 @@ async fn all_wait(harness: &mut Harness) {
     // The server's view and the ledger arrive separately, in either order, and while commits are slow every client has
     // one in flight too.
     harness.sync_ledger().await;
-    let all = |m: Model| {
+    let all = |m: LabModel| {
         m.commits_awaiting_standby().len() == CLIENTS as usize && m.ledger.counts().pending == u64::from(CLIENTS)
     };
     harness.until_true("all clients to wait", all).await;
@@ -120,7 +120,7 @@ impl Class {
         }
     }
 
-    fn ids(self, m: Model) -> WriteIds {
+    fn ids(self, m: LabModel) -> WriteIds {
         match self {
             Self::Acked => m.ledger.acked.clone(),
             Self::Warned => m.ledger.warned.clone(),
@@ -510,7 +510,7 @@ async fn apply_delay(harness: &mut Harness) {
 }
 
 /// PostgreSQL counts both standbys under the rule.
-fn both_count(m: Model) -> bool {
+fn both_count(m: LabModel) -> bool {
     let counts = |s: &&SenderRow| s.state == Stream::Streaming && s.sync_state != SyncState::Async;
     let sample = m.node(&name("p")).and_then(|p| p.sample.as_ref());
     sample.is_some_and(|s| s.senders.iter().filter(counts).count() == 2)

@@ -17,7 +17,7 @@ use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::sample::{NodeState, Role};
 use replab_model::cluster::work::ledger::count;
-use replab_model::{Lsn, Model};
+use replab_model::{LabModel, Lsn};
 
 use crate::support::harness::{Harness, name};
 use crate::support::journal::result_of;
@@ -47,7 +47,7 @@ fn sender(standby: &str) -> String {
     format!("SELECT state FROM pg_stat_replication WHERE application_name = '{standby}'")
 }
 
-fn acked(m: Model) -> u64 {
+fn acked(m: LabModel) -> u64 {
     m.ledger.counts().acked
 }
 
@@ -98,11 +98,11 @@ async fn assert_standby_of(harness: &mut Harness, standby: &str, upstream: &str)
     assert_eq!(harness.psql(standby, "SHOW primary_slot_name").await, standby);
 }
 
-fn last_handover(m: Model<'_>) -> &Handover {
+fn last_handover(m: LabModel<'_>) -> &Handover {
     m.group.handovers.last().unwrap()
 }
 
-fn last_rejoin(m: Model<'_>) -> &Rejoined {
+fn last_rejoin(m: LabModel<'_>) -> &Rejoined {
     &m.group.rejoins.last().unwrap().2
 }
 
@@ -147,11 +147,11 @@ async fn manual_and_automatic_failover(mut harness: Harness) {
     assert_ne!(first, name("p"));
     harness.command("rejoin p").await;
     harness.command(DETECT_ONLY_REFUSAL).await;
-    let fresh = |m: Model| first_probe(m, first.as_str());
+    let fresh = |m: LabModel| first_probe(m, first.as_str());
     harness.until_true("the first probes", fresh).await;
     wait_for_writes(&mut harness, 100).await;
     harness.command(&format!("kill {first}")).await;
-    let next = |m: Model| m.handovers.len() == 2 && last_handover(m).reported;
+    let next = |m: LabModel| m.handovers.len() == 2 && last_handover(m).reported;
     harness.until_true("another primary", next).await;
     check_timings(&mut harness).await;
     let handover = last_handover(harness.model());
@@ -167,7 +167,7 @@ async fn manual_and_automatic_failover(mut harness: Harness) {
     harness.close().await;
 }
 
-fn first_probe(m: Model, node: &str) -> bool {
+fn first_probe(m: LabModel, node: &str) -> bool {
     m.detector.last_answered_at(&name(node)).is_some()
 }
 
@@ -255,7 +255,7 @@ async fn silent_and_cut_off_primaries(mut harness: Harness) {
 
     // Silence is counted from the last good answer, up to a probe (100 ms) before the fault.
     assert!(rto >= 850.0, "{rto}");
-    let down = |m: Model| matches!(m.node(&name("p")).unwrap().state, NodeState::Exited(_));
+    let down = |m: LabModel| matches!(m.node(&name("p")).unwrap().state, NodeState::Exited(_));
     harness.until_true("p to be fenced", down).await;
     let now = harness.model().primary.clone().unwrap();
     let other = if now == name("s1") { "s2" } else { "s1" };
@@ -271,7 +271,7 @@ async fn silent_and_cut_off_primaries(mut harness: Harness) {
         })
         .await;
     check_timings(&mut harness).await;
-    let is_primary = |m: Model| {
+    let is_primary = |m: LabModel| {
         m.primary_node()
             .is_some_and(|n| n.role() == Some(Role::Primary) && n.is_responding())
     };
@@ -305,13 +305,13 @@ async fn a_timeline_is_known_when_the_stream_has_ended(mut harness: Harness) {
     let control = "SELECT timeline_id FROM pg_control_checkpoint()";
     let behind = harness.psql("s2", control).await;
     assert_eq!(behind, "1", "the fact that this test stands on");
-    let timeline = |m: Model| m.node(&name("s2")).unwrap().sample.as_ref().unwrap().timeline;
+    let timeline = |m: LabModel| m.node(&name("s2")).unwrap().sample.as_ref().unwrap().timeline;
     harness.until_true("timeline 2", |m| timeline(m) == 2).await;
     harness.command("kill s1").await;
     harness
         .until_psql("s2", "SELECT count(*) FROM pg_stat_wal_receiver", "0")
         .await;
-    let seen = |m: Model| {
+    let seen = |m: LabModel| {
         m.node(&name("s2"))
             .unwrap()
             .sample
@@ -439,7 +439,7 @@ async fn allowed_loss_lets_the_election_proceed(mut harness: Harness) {
 /// Deleting a guaranteed row outside the lab fails the verdict, whatever election came before.
 async fn later_guarantee_is_enforced(harness: &mut Harness, primary: &str) {
     wait_for_writes(harness, 50).await;
-    let some = |m: Model| {
+    let some = |m: LabModel| {
         m.ledger
             .guaranteed
             .iter()

@@ -6,7 +6,7 @@ mod writers;
 
 use std::time::Instant;
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::Rate;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
@@ -41,15 +41,15 @@ everywhere! { steady();
     reset_restores_the_initial_state [as_processes: Short, in_docker_18: Short];
 }
 
-fn acked(m: Model) -> u64 {
+fn acked(m: LabModel) -> u64 {
     m.ledger.counts().acked
 }
 
-fn link(m: Model, standby: &str) -> LinkStatus {
+fn link(m: LabModel, standby: &str) -> LinkStatus {
     m.standby_status(m.node(&name(standby)).unwrap()).link
 }
 
-fn silent(m: Model, standby: &str) -> bool {
+fn silent(m: LabModel, standby: &str) -> bool {
     matches!(link(m, standby), LinkStatus::LastKnown { .. })
 }
 
@@ -78,7 +78,7 @@ SELECT current_setting('probe.age')";
 
 /// Behind by a known time, shown lag and a row probe agree within 10 % (or 2 ms); level, it is 0.
 async fn lag_matches_a_row_probe(mut harness: Harness) {
-    let lag = |m: Model| m.standby_status(m.node(&name("s1")).unwrap()).lag_us;
+    let lag = |m: LabModel| m.standby_status(m.node(&name("s1")).unwrap()).lag_us;
     // The heartbeat alone makes a lag too: the probe needs rows.
     harness.until_true("writes", |m| acked(m) > 100).await;
     harness.command("set recovery_min_apply_delay 400ms on s1").await;
@@ -341,7 +341,7 @@ async fn passwords_stay_secret(harness: &mut Harness) {
 }
 
 async fn killed_and_promoted(harness: &mut Harness) {
-    let down = |m: Model| matches!(m.node(&name("s1")).unwrap().state, NodeState::Exited(_));
+    let down = |m: LabModel| matches!(m.node(&name("s1")).unwrap().state, NodeState::Exited(_));
     harness.command("kill s1").await;
     harness.until_true("s1 to be shown as down", down).await;
     assert!(harness.try_psql("s1", "SELECT 1").await.is_err());
@@ -499,7 +499,7 @@ async fn session_end_reason_comes_from_the_server() {
             .await;
     }
 
-    let closed = |m: Model, session: &str| m.shared.sessions[&name(session)].state == SessionState::Closed;
+    let closed = |m: LabModel, session: &str| m.shared.sessions[&name(session)].state == SessionState::Closed;
     let pid = harness.model().shared.sessions[&name("a")]
         .result
         .as_ref()

@@ -6,7 +6,7 @@ mod firewalls;
 use std::time::{Duration, Instant};
 
 use replab_drive::DRAIN_TIMEOUT;
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::Rate;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::network::links::{LinkEnd, Traffic};
@@ -58,7 +58,7 @@ with_sidecar! {
 /// Long enough for a row that can come to have come many times over.
 const LONG: Duration = Duration::from_millis(700);
 
-fn acked(m: Model) -> u64 {
+fn acked(m: LabModel) -> u64 {
     m.ledger.counts().acked
 }
 
@@ -342,7 +342,7 @@ async fn faults_outlast_restarts_and_new_links(mut harness: Harness) {
 }
 
 /// How often a standby was turned away, as far as its log is kept.
-fn rejections(m: Model, standby: &str) -> usize {
+fn rejections(m: LabModel, standby: &str) -> usize {
     let lines = m.node(&name(standby)).map(|n| n.logs.iter().map(|l| &l.line.text));
     lines
         .into_iter()
@@ -412,7 +412,7 @@ async fn externally_started_node_is_reached_at_its_new_address() {
     harness.close().await;
 }
 
-fn unknown(m: Model) -> u64 {
+fn unknown(m: LabModel) -> u64 {
     m.ledger.counts().unknown
 }
 
@@ -483,7 +483,7 @@ async fn client_link_faults(mut harness: Harness) {
         .until_true("slow writes", |m| m.writer.pulse.p50_us.is_some_and(|us| us >= 160_000))
         .await;
     let ends = (LinkEnd::Client, LinkEnd::from(name("p")));
-    let turns = |m: Model| {
+    let turns = |m: LabModel| {
         m.shared
             .traffic
             .iter()
@@ -521,11 +521,11 @@ async fn client_link_faults(mut harness: Harness) {
 }
 
 /// What the quantities of the clients' link to p say: bytes, messages, round trips.
-fn counted(m: Model) -> Option<[u64; 3]> {
+fn counted(m: LabModel) -> Option<[u64; 3]> {
     let now = |quantity: &str| match format!("{quantity}(p) >= 0")
         .parse::<Condition>()
         .unwrap()
-        .holds_with_value(m)
+        .holds_with_value(m.state())
         .1
     {
         QuantityValue::Number(n) => Some(n as u64),
@@ -534,7 +534,7 @@ fn counted(m: Model) -> Option<[u64; 3]> {
     Some([now("client_bytes")?, now("client_messages")?, now("round_trips")?])
 }
 
-fn passed(m: Model, from: LinkEnd, to: LinkEnd) -> Option<Traffic> {
+fn passed(m: LabModel, from: LinkEnd, to: LinkEnd) -> Option<Traffic> {
     m.shared
         .traffic
         .iter()
@@ -562,7 +562,7 @@ async fn traffic_is_counted(mut harness: Harness) {
         })
         .await;
     let before = harness.until("counts", counted).await;
-    let client_traffic = |m: Model| passed(m, LinkEnd::Client, LinkEnd::from(name("p"))).unwrap();
+    let client_traffic = |m: LabModel| passed(m, LinkEnd::Client, LinkEnd::from(name("p"))).unwrap();
     let began = client_traffic(harness.model());
     let mut writes = 0;
     while writes < 40 {
@@ -572,7 +572,7 @@ async fn traffic_is_counted(mut harness: Harness) {
     }
 
     // A write is Bind, Execute and Sync; its answer BindComplete, DataRow, CommandComplete and ReadyForQuery.
-    let more = |m: Model, i: usize| counted(m).unwrap()[i] - before[i];
+    let more = |m: LabModel, i: usize| counted(m).unwrap()[i] - before[i];
     harness
         .until_true("40 round trips", |m| more(m, 1) >= 280 && more(m, 2) >= 40)
         .await;
@@ -590,7 +590,7 @@ async fn traffic_is_counted(mut harness: Harness) {
     );
 
     // A standby connects to its upstream: up go its replies, down comes the WAL.
-    let link = |m: Model| passed(m, LinkEnd::from(name("s1")), LinkEnd::from(name("p"))).unwrap();
+    let link = |m: LabModel| passed(m, LinkEnd::from(name("s1")), LinkEnd::from(name("p"))).unwrap();
     let began = link(harness.model());
     harness
         .psql(
@@ -613,7 +613,7 @@ async fn traffic_is_counted(mut harness: Harness) {
 async fn acked_once_all_clients_hang(harness: &mut Harness) -> u64 {
     harness.sync_ledger().await;
     let last_change = std::cell::Cell::new((acked(harness.model()), harness.model().shared.now));
-    let is_settled = |m: Model| {
+    let is_settled = |m: LabModel| {
         let (count, since) = last_change.get();
         if acked(m) != count || m.ledger.counts().pending != 4 {
             last_change.set((acked(m), m.shared.now));

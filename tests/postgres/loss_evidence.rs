@@ -3,14 +3,14 @@
 use std::cell::Cell;
 
 use replab_model::cluster::failover::transactions::TransactionCount;
+use replab_model::cluster::incident::diagram::BracketKind;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::nodes::watch::comparison::Comparison;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::cluster::work::loss_status::{ChangeLoss, Doubt, Loss, LossState};
-use replab_model::diagnosis::incident::diagram::BracketKind;
 use replab_model::diagnosis::situation::Situation;
-use replab_model::{Lab, Model, POSTGRES};
+use replab_model::{Lab, LabModel, POSTGRES};
 use replab_report::Report;
 use replab_ui::panels::topology::ServerMarks;
 
@@ -51,17 +51,17 @@ async fn create(harness: &mut Harness, table: &str, definition: &str) {
     }
 }
 
-fn last_loss(model: Model) -> ChangeLoss {
+fn last_loss(model: LabModel) -> ChangeLoss {
     model.loss_of(model.primary_changes.last().unwrap())
 }
 
 async fn until_checked(harness: &mut Harness) -> ChangeLoss {
-    let checked = |model: Model| Some(last_loss(model)).filter(|loss| *loss != Loss::Counting);
+    let checked = |model: LabModel| Some(last_loss(model)).filter(|loss| *loss != Loss::Counting);
     harness.until("the check", checked).await
 }
 
 async fn until_transactions_are_counted(harness: &mut Harness) -> TransactionCount {
-    let counted = |model: Model| match last_loss(model) {
+    let counted = |model: LabModel| match last_loss(model) {
         Loss::Lost(work) => work.transactions.map(|count| *count),
         Loss::Nothing(_) => panic!("nothing is said to be lost"),
         Loss::Counting | Loss::Unknown(_) => None,
@@ -69,7 +69,7 @@ async fn until_transactions_are_counted(harness: &mut Harness) -> TransactionCou
     harness.until("the count", counted).await
 }
 
-fn brackets(model: Model) -> Vec<BracketKind> {
+fn brackets(model: LabModel) -> Vec<BracketKind> {
     let log = &model.incidents;
     let diagram = log.diagram(log.incidents.last(), None, 200, 10);
     diagram.brackets.iter().map(|bracket| bracket.kind).collect()
@@ -148,7 +148,7 @@ async fn a_rewritten_table_never_lowers_the_count(mut harness: Harness) {
 
 async fn nothing_is_lost_only_once_the_wal_has_been_read(mut harness: Harness) {
     run(&mut harness, "stop p; failover").await;
-    let is_nothing = |model: Model| {
+    let is_nothing = |model: LabModel| {
         let is_nothing = last_loss(model).is_nothing();
         assert!(!is_nothing || model.lost_transactions().is_some());
         is_nothing && brackets(model).contains(&BracketKind::NoLoss)
@@ -203,12 +203,12 @@ async fn commits_that_skip_the_flush_make_the_loss_unknown(mut harness: Harness)
     harness.close().await;
 }
 
-fn has_symptom(model: Model, symptom: Symptom) -> bool {
+fn has_symptom(model: LabModel, symptom: Symptom) -> bool {
     model.findings().iter().any(|found| found.symptom == symptom)
 }
 
 async fn a_crash_is_only_green_if_it_cannot_have_lost_rows(mut harness: Harness) {
-    let is_green = |model: Model| model.situation() == Situation::Ok;
+    let is_green = |model: LabModel| model.situation() == Situation::Ok;
     create(&mut harness, "pets", "(id int)").await;
     run(&mut harness, "sql p INSERT INTO pets VALUES (1); kill p; start p").await;
     harness.until_true("green", is_green).await;
@@ -225,7 +225,7 @@ async fn a_crash_is_only_green_if_it_cannot_have_lost_rows(mut harness: Harness)
         ),
     ] {
         run(&mut harness, &format!("{writes}; kill p; shell p pg_ctl start")).await;
-        let is_explained = |model: Model| {
+        let is_explained = |model: LabModel| {
             let findings = model.findings();
             let found = findings.iter().find(|found| found.symptom == Symptom::MayHaveLost);
             found.is_some_and(|found| model.diagnose(found).explanation.contains(&doubt.describe()))
@@ -254,7 +254,7 @@ async fn going_back_to_the_old_primary_undoes_its_loss(mut harness: Harness) {
         "sql s1 INSERT INTO pets VALUES (2); stop s1; start p; rejoin s1",
     )
     .await;
-    let losses = |model: Model| -> Vec<bool> {
+    let losses = |model: LabModel| -> Vec<bool> {
         let changes = model.primary_changes.iter();
         changes.map(|change| model.loss_of(change).is_lost()).collect()
     };
@@ -304,7 +304,7 @@ async fn the_rows_panel_keeps_the_row_that_died_with_the_primary(mut harness: Ha
 
 async fn the_time_without_writes_includes_the_block(mut harness: Harness) {
     run(&mut harness, "sync first 1 (s1); freeze s1").await;
-    let has_lasted = |model: Model| {
+    let has_lasted = |model: LabModel| {
         matches!(
             model.situation(),
             Situation::Blocked {
@@ -341,7 +341,7 @@ async fn a_switchover_never_draws_lost_wal(mut harness: Harness) {
             .session
             .submit(command, replab_model::cluster::command::CommandOrigin::User)
             .unwrap();
-        let has_ended = |model: Model| {
+        let has_ended = |model: LabModel| {
             let drawn: u64 = ServerMarks::of_group(model)
                 .iter()
                 .map(ServerMarks::bytes_beyond_fork)
@@ -434,7 +434,7 @@ async fn a_table_that_is_not_replicated_is_pointed_out() {
     let Some(mut harness) = two_primaries().await else {
         return;
     };
-    let has_warning = |model: Model| has_symptom(model, Symptom::NotReplicated);
+    let has_warning = |model: LabModel| has_symptom(model, Symptom::NotReplicated);
     harness.command("sql a CREATE TABLE films (id int PRIMARY KEY)").await;
     harness.until_true("the warning", has_warning).await;
     harness.command("sql a DROP TABLE films").await;

@@ -13,7 +13,7 @@ async fn expect(harness: &mut Harness, wanted: &[Visibility]) {
         .until_lab(&format!("{wanted:?}"), |lab| {
             let marked = lab.shared.marked_write.as_ref()?;
             let nodes = || lab.groups.iter().flat_map(|group| &group.nodes);
-            let shown = nodes().map(|node| marked.visibility_on(node, lab.group_at(marked.group)));
+            let shown = nodes().map(|node| marked.visibility_on(node, lab.group_at(marked.group).state()));
             let names: Vec<String> = nodes().map(|node| node.name.to_string()).collect();
             shown.eq(wanted.iter().copied()).then_some((marked.id, names))
         })

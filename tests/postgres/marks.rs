@@ -8,7 +8,7 @@ use replab_model::cluster::replication::lag::LargestLag;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::cluster::work::stale_share::StaleShare;
 use replab_model::diagnosis::situation::{Situation, Trouble};
-use replab_model::{Lab, Model, POSTGRES};
+use replab_model::{Lab, LabModel, POSTGRES};
 use replab_ui::input::keys::{Intent, Key, KeyInput};
 use replab_ui::panels::topology::{BarNote, ServerMarks};
 
@@ -24,7 +24,7 @@ everywhere! { WriterPlan::default();
     a_silent_server_neither_delays_the_watch_nor_differs;
 }
 
-fn marks_of(model: Model, node: &str) -> ServerMarks {
+fn marks_of(model: LabModel, node: &str) -> ServerMarks {
     let mut all = ServerMarks::of_group(model).into_iter();
     all.find(|marks| marks.name == name(node)).unwrap()
 }
@@ -68,20 +68,20 @@ async fn the_bars_stand_still_while_commits_are_blocked(mut harness: Harness) {
     for command in ["sync first 1 (s1)", "freeze s1"] {
         harness.command(command).await;
     }
-    let held_end = |model: Model| {
+    let held_end = |model: LabModel| {
         let marks = marks_of(model, "p");
         (marks.note == BarNote::PlusHeartbeat).then_some(marks.extent?.end)
     };
     let end = harness.until("the bars to stop", held_end).await;
 
-    let wal = |model: Model| model.primary_node().unwrap().sample.as_ref().unwrap().wal;
+    let wal = |model: LabModel| model.primary_node().unwrap().sample.as_ref().unwrap().wal;
     harness
         .until_true("more heartbeats", |model| wal(model).0 > end.0 + 2_000)
         .await;
     assert_eq!(held_end(harness.model()), Some(end));
 
     harness.command("thaw s1").await;
-    let has_grown = |model: Model| marks_of(model, "p").extent.unwrap().end > end;
+    let has_grown = |model: LabModel| marks_of(model, "p").extent.unwrap().end > end;
     harness.until_true("the bars to move", has_grown).await;
     harness.close().await;
 }
@@ -104,7 +104,7 @@ async fn stale_reads_end_with_their_cure(mut harness: Harness) {
         harness.command(command).await;
     }
     let has_share =
-        |is_wanted: fn(StaleShare) -> bool| move |model: Model| model.readers.latest.share().is_some_and(is_wanted);
+        |is_wanted: fn(StaleShare) -> bool| move |model: LabModel| model.readers.latest.share().is_some_and(is_wanted);
     harness
         .until_true("stale reads", has_share(StaleShare::is_notable))
         .await;
@@ -136,7 +136,7 @@ async fn a_silent_server_neither_delays_the_watch_nor_differs(mut harness: Harne
     }
 
     harness.psql("p", "UPDATE public.one SET n = 2").await;
-    let is_shown = |model: Model| {
+    let is_shown = |model: LabModel| {
         let watch = model.shared.watch.as_ref().unwrap();
         let text_of = |node| watch.live_text(model.node(&name(node)).unwrap());
         [text_of("p"), text_of("s2")] == [Some("2".to_owned()), Some("2".to_owned())]
@@ -179,7 +179,7 @@ async fn the_third_primary_is_compared_after_a_conflict_and_a_repair() {
     );
     assert_ne!(harness.session.lab.situation(0).1, Situation::Ok);
 
-    let advice = |lab: &Lab| lab.iter().flat_map(Model::advice).next();
+    let advice = |lab: &Lab| lab.iter().flat_map(|model| model.advice()).next();
     let repair = harness.until_lab("the advice", advice).await;
     harness.command(&repair.to_string()).await;
     harness
@@ -219,14 +219,14 @@ async fn a_primary_that_was_cut_off_during_a_conflict_stays_in_doubt_until_it_is
     assert!(harness.session.lab.shared.links.is_healthy());
     let is_in_doubt = |lab: &Lab| {
         lab.iter()
-            .flat_map(Model::findings)
+            .flat_map(|model| model.findings())
             .any(|it| it.symptom == Symptom::RowsMayDiffer)
     };
     assert!(is_in_doubt(&harness.session.lab));
 
     // The changes of one row that c gets from two servers may conflict there too.
     while is_in_doubt(&harness.session.lab) {
-        let advice = |lab: &Lab| lab.iter().flat_map(Model::advice).next();
+        let advice = |lab: &Lab| lab.iter().flat_map(|model| model.advice()).next();
         let command: Command = harness.until_lab("the advice", advice).await;
         harness.command(&command.to_string()).await;
     }
@@ -248,7 +248,7 @@ async fn a_region_that_is_down_appears_as_that() {
     }
 
     harness.command("region down eu").await;
-    let is_down = |model: Model| model.troubles().contains(&Trouble::RegionDown(name("eu")));
+    let is_down = |model: LabModel| model.troubles().contains(&Trouble::RegionDown(name("eu")));
     harness.until_true("the region", is_down).await;
     let entries = harness.model().shared.journal.entries();
     let given: Vec<String> = entries

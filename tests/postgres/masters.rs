@@ -7,7 +7,7 @@ mod servers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::Rate;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
@@ -105,7 +105,7 @@ async fn run(major: u32, seed: u64) {
     harness.command("pause by a").await;
     harness.command("pause by b").await;
     // `diff` is refused until a server that was just started has reported its subscriptions.
-    let are_sampled = |m: Model| {
+    let are_sampled = |m: LabModel| {
         let mut subscriptions = m.shared.subscription_status.iter();
         subscriptions.all(|one| one.state != SubscriptionState::Unseen)
     };
@@ -198,7 +198,7 @@ async fn tables_change_everywhere_under_load() {
         ("ALTER TABLE nowhere ADD a int", "42P01"),
     ] {
         // On a busy machine, the last change may still be holding a subscription up, which is another reason to refuse.
-        let are_healthy = |model: Model| model.shared.subscription_status.iter().all(|it| it.state.is_healthy());
+        let are_healthy = |model: LabModel| model.shared.subscription_status.iter().all(|it| it.state.is_healthy());
         harness.until_true("healthy subscriptions", are_healthy).await;
         let refused = harness.try_command(&format!("ddl {text}")).await.unwrap_err();
         assert!(refused.contains(why), "{refused}");

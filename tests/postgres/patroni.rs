@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::patroni::PatroniPlan;
@@ -60,9 +60,9 @@ async fn run(setup: PatroniSetup, etcd_members: u8, test: impl AsyncFnOnce(&mut 
     lab.close().await;
 }
 
-fn holds(model: Model, condition: &str) -> bool {
+fn holds(model: LabModel, condition: &str) -> bool {
     let condition: Condition = condition.parse().unwrap();
-    condition.holds_with_value(model).0
+    condition.holds_with_value(model.state()).0
 }
 
 /// Waits for a condition of the scenario format.
@@ -114,7 +114,7 @@ async fn set_tag(lab: &mut Harness, node: &str, tag: &str) {
 }
 
 async fn until_cause(lab: &mut Harness, node: &str, cause: &str) -> Diagnosis {
-    let find = |model: Model| {
+    let find = |model: LabModel| {
         let findings = model.findings_of(model.node(&name(node))?);
         let mut diagnoses = findings.iter().map(|finding| model.diagnose(finding));
         diagnoses.find(|diagnosis| diagnosis.cause.word() == cause)

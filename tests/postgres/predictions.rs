@@ -9,7 +9,7 @@ use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::state::lab::client_id_range_of;
 use replab_model::diagnosis::situation::Situation;
-use replab_model::{Model, POSTGRES};
+use replab_model::{LabModel, POSTGRES};
 
 use crate::runner::{Declaration, Test, Tier, on_two_workers};
 use crate::support::backends::DOCKER_LAB_SERVERS;
@@ -309,7 +309,7 @@ async fn run(situation: [&str; 5]) {
     let tolerance = (read_at.elapsed().as_secs_f64() + 0.3) * 20.0 * groups as f64;
     command_in(&mut harness, 0, "failover").await;
     harness
-        .until_true("no command", |model: Model| model.shared.ops.is_empty())
+        .until_true("no command", |model: LabModel| model.shared.ops.is_empty())
         .await;
 
     let successor = harness.model().primary.as_ref().unwrap().to_string();
@@ -352,7 +352,7 @@ async fn a_cancelled_wait_does_not_look_free() {
     harness.listen();
     let insert = harness.run("psql -d lab -c 'INSERT INTO replab.own VALUES (1)'");
     let mut client = tokio::process::Command::from(insert).spawn().unwrap();
-    let is_blocked = |model: Model| matches!(model.situation(), Situation::Blocked { commits: 1, .. });
+    let is_blocked = |model: LabModel| matches!(model.situation(), Situation::Blocked { commits: 1, .. });
     harness.until_true("the blocked commit", is_blocked).await;
 
     harness.command("cancel").await;
@@ -368,7 +368,7 @@ async fn a_cancelled_wait_does_not_look_free() {
 }
 
 /// How many rows of the user's the state line reports as lost.
-fn lost_own_rows(model: Model) -> Option<u64> {
+fn lost_own_rows(model: LabModel) -> Option<u64> {
     match model.situation() {
         Situation::LostWrites(Some(_), work) => Some(work.transactions?.rows()),
         _ => None,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::Rate;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::work::readers::ReadStats;
@@ -44,7 +44,7 @@ fn newer(there: &BTreeMap<u32, Vec<u64>>, here: &BTreeMap<u32, Vec<u64>>) -> Vec
 async fn read(harness: &mut Harness, from: &str) -> ReadStats {
     harness.command(&format!("readers 4 at 400/s from {from}")).await;
     harness
-        .until_true("reads", |m: Model| m.readers.total_stats().reads >= 400)
+        .until_true("reads", |m: LabModel| m.readers.total_stats().reads >= 400)
         .await;
     harness.model().readers.total_stats()
 }
@@ -125,7 +125,7 @@ async fn stale_read_counts_match_psql(mut harness: Harness) {
     let now = harness.model().primary.clone().unwrap();
     let missing = newer(&all, &rows(&mut harness, now.as_str()).await);
     assert!(missing.iter().sum::<u64>() > 0, "{missing:?}");
-    let reads_there = |m: Model| {
+    let reads_there = |m: LabModel| {
         m.readers
             .nodes
             .get(&now)

@@ -2,13 +2,14 @@
 
 mod own_lessons;
 
+use replab_model::cluster::decisions::step_record::Solver;
 use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::lessons::script::FailureKind::{
     self, ChangeNotReplicated, ClaimUnmet, CommitUnprotected, DataLost, NodeBroken, NotFenced, RestoreIncomplete,
     RowsMissing, SlotAbandoned, WalKept,
 };
-use replab_model::lessons::script::{MistakeKind, Script, Solver, Step};
-use replab_model::{Model, Node};
+use replab_model::lessons::script::{MistakeKind, Script, Step};
+use replab_model::{LabModel, Node};
 
 use self::Verdict::{Accepted, Explained, Forbidden, Refused, Untested};
 use crate::support::built_in::{script, script_of, shape_of};
@@ -37,10 +38,10 @@ async fn open_task(harness: &mut Harness, lesson: Script, number: usize) {
     let goal = lesson.goal_step_of_task(task);
 
     harness.listen();
-    harness.session.lab.shared.script = Some(Script {
+    harness.session.lab.set_lesson(Some(Script {
         interactive: true,
         ..lesson
-    });
+    }));
     if has_earlier_text {
         harness.session.handle_message(Msg::Play(Playback::Step(task)));
     }
@@ -72,7 +73,7 @@ async fn attempt(harness: &mut Harness, lines: &[&str], expected: Verdict) {
     type_repair(harness, lines).await;
 
     let typed_at = harness.model().shared.now;
-    let has_verdict = |model: Model| {
+    let has_verdict = |model: LabModel| {
         let played = script(model);
         let has_tested = played.goal.test.started_at > Some(typed_at) && !played.is_testing_repair();
         let is_untested =
@@ -100,7 +101,7 @@ async fn attempt(harness: &mut Harness, lines: &[&str], expected: Verdict) {
         Refused(kind, value) => {
             assert_eq!(failure.unwrap().kind, kind);
             assert!(failure.unwrap().text.contains(value) && played.has_open_task());
-            let is_thawed = |model: Model| !model.nodes.iter().any(Node::is_frozen);
+            let is_thawed = |model: LabModel| !model.nodes.iter().any(Node::is_frozen);
             harness.until_true("the end of the test's faults", is_thawed).await;
         }
     }
@@ -358,7 +359,7 @@ async fn debrief_counts_only_what_the_learner_did(mut harness: Harness) {
     attempt(&mut harness, &rebuild, Refused(CommitUnprotected, "s2")).await;
 
     harness.try_shell("p", "pg_ctl stop").await.unwrap();
-    let has_downtime = |model: Model| script(model).costs.downtime_us >= 1_000_000;
+    let has_downtime = |model: LabModel| script(model).costs.downtime_us >= 1_000_000;
     harness.until_true("the downtime", has_downtime).await;
     let repair = ["p$ pg_ctl start", set!("p", "synchronous_standby_names = 's2'")];
     attempt(&mut harness, &repair, Accepted).await;
@@ -381,7 +382,7 @@ async fn rows_are_copied_into_the_restore(mut harness: Harness) {
 
     type_repair(&mut harness, &["remove r", "s1$ pg_basebackup -D $BACKUPS/own -c fast"]).await;
     let own = "own".parse().unwrap();
-    let is_listed = |model: Model| model.recovery.backup(&own).is_some();
+    let is_listed = |model: LabModel| model.recovery.backup(&own).is_some();
     harness.until_true("the new backup", is_listed).await;
     attempt(&mut harness, &["restore r"], Accepted).await;
     harness.close().await;

@@ -38,15 +38,16 @@ async fn write(harness: &mut Harness, count: u64) {
         let before = harness.model().ledger.counts();
         let rest = acked + count - before.acked;
         harness.command(&format!("write {rest}")).await;
-        let is_answered =
-            |m: replab_model::Model| m.ledger.counts().tried >= before.tried + rest && m.ledger.counts().pending == 0;
+        let is_answered = |m: replab_model::LabModel| {
+            m.ledger.counts().tried >= before.tried + rest && m.ledger.counts().pending == 0
+        };
         harness.until_true("the writes", is_answered).await;
     }
 }
 
 /// Present, left out and missing.
 async fn counts(harness: &mut Harness, node: &str) -> [u64; 3] {
-    let read = |m: replab_model::Model| {
+    let read = |m: replab_model::LabModel| {
         m.restored_writes(m.node(&name(node))?)
             .map(|w| [w.present, w.left_out, w.missing])
     };

@@ -61,7 +61,7 @@ async fn a_rule_is_in_force_once_the_checkpointer_has_read_it() {
         Some(""),
         "it waits for no standby yet"
     );
-    let runs = |m: replab_model::Model| m.shared.ops.contains_key(&replab_model::vocabulary::ids::OpId(sync));
+    let runs = |m: replab_model::LabModel| m.shared.ops.contains_key(&replab_model::vocabulary::ids::OpId(sync));
     assert!(
         runs(harness.model()),
         "the lab doesn't say that the rule is in force\n{}",

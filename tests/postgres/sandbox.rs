@@ -11,7 +11,7 @@ use replab_model::cluster::replication::takeover::Takeover;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::cluster::work::loss_status::LossState;
 use replab_model::cluster::work::verdict::Verdict;
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 
 use crate::support::backends::DOCKER_LAB_SERVERS;
 use crate::support::harness::{Harness, name};
@@ -85,7 +85,7 @@ async fn until_more_writes(walk: &mut Walk) {
         .await;
 }
 
-fn advice(model: Model) -> Vec<String> {
+fn advice(model: LabModel) -> Vec<String> {
     model.advice().iter().map(ToString::to_string).collect()
 }
 
@@ -172,7 +172,7 @@ async fn stop_that_is_killed_is_not_called_clean(harness: Harness) {
 async fn rejoin_that_loses_its_source_leaves_a_normal_standby(harness: Harness) {
     let mut walk = after(harness, "stop s1").await;
     walk.play("rejoin s1 rebuild &").await;
-    let is_counting = |model: Model| model.node(&name("s1")).unwrap().is_running();
+    let is_counting = |model: LabModel| model.node(&name("s1")).unwrap().is_running();
     walk.harness.until_true("s1's first start", is_counting).await;
     complete(&mut walk, "kill p; start p; start s1").await;
 
@@ -262,7 +262,7 @@ async fn start_without_wal(harness: Harness, fault: &str) {
     let commands = format!("stop s1; shell s1 {copy}; {fault}; shell s1 pg_ctl -W start");
     let mut walk = after(harness, &commands).await;
 
-    let is_advised = |model: Model| {
+    let is_advised = |model: LabModel| {
         let is_waiting = model.findings().iter().any(|found| found.symptom == Symptom::NoAnswer);
         is_waiting && advice(model) == ["heal"]
     };

@@ -21,7 +21,7 @@ const PAUSED: &str = "SELECT pg_get_wal_replay_pause_state()";
 async fn until(harness: &mut Harness, condition: &str) {
     let condition: Condition = condition.parse().unwrap();
     harness
-        .until_true(&condition.text, |m| condition.holds_with_value(m).0)
+        .until_true(&condition.text, |m| condition.holds_with_value(m.state()).0)
         .await;
 }
 

@@ -14,7 +14,7 @@ use replab_model::cluster::symptom::Symptom;
 use replab_model::cluster::work::ledger::count;
 use replab_model::lessons::condition::Condition;
 use replab_model::vocabulary::terms::Stream;
-use replab_model::{Model, Node};
+use replab_model::{LabModel, Node};
 
 use crate::support::env::{Backend, TestEnv};
 use crate::support::harness::{DEADLINE, Harness, name};
@@ -26,18 +26,18 @@ everywhere! { WriterPlan::default();
     a_low_disk_holds_the_writer [as_processes: Short, in_docker_18: Extended];
 }
 
-fn s1(model: Model<'_>) -> &Node {
+fn s1(model: LabModel<'_>) -> &Node {
     model.group.node(&name("s1")).unwrap()
 }
 
-fn slot(model: Model) -> Option<Slot> {
+fn slot(model: LabModel) -> Option<Slot> {
     model.slot_of(s1(model))
 }
 
 async fn until_status(harness: &mut Harness, status: &str) {
     let condition: Condition = format!("slot_status(s1) = {status}").parse().unwrap();
     harness
-        .until_true(&condition.text, |m| condition.holds_with_value(m).0)
+        .until_true(&condition.text, |m| condition.holds_with_value(m.state()).0)
         .await;
     let sql = "SELECT wal_status FROM pg_replication_slots WHERE slot_name = 's1'";
     assert_eq!(harness.psql("p", sql).await, status, "PostgreSQL's own word");
@@ -108,7 +108,7 @@ async fn a_slot_from_reserved_to_lost(mut harness: Harness) {
 
     // An orphaned slot is dropped by the suggested command.
     // The server ends one slot after the other, and a sample may come in between.
-    let find_fix = |m: Model| {
+    let find_fix = |m: LabModel| {
         let warnings = m.node_statuses().swap_remove(0).warnings;
         let mut fixes = warnings.into_iter().flat_map(|warning| warning.fix);
         fixes.find(|line| line.script.contains("'s4'"))
@@ -240,12 +240,12 @@ async fn a_failover_slot_outlives_two_handovers() {
     harness.close().await;
 }
 
-fn major(model: Model) -> u32 {
+fn major(model: LabModel) -> u32 {
     replab_pg::versions::major_of(&model.shared.postgres).unwrap()
 }
 
 /// A lost slot is refused in other words since 18 (docs/reference/facts.md, "Slots").
-fn refusal(model: Model) -> &'static str {
+fn refusal(model: LabModel) -> &'static str {
     if major(model) >= 18 {
         "can no longer access replication slot \"s1\""
     } else {
@@ -424,7 +424,7 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
         return;
     };
 
-    let guaranteed = |m: Model| count(&m.ledger.guaranteed);
+    let guaranteed = |m: LabModel| count(&m.ledger.guaranteed);
     harness.command("sync any 1 (s1, s2)").await;
     harness.until_true("guaranteed writes", |m| guaranteed(m) > 20).await;
     let (mut receiver, _dir) = receivewal(&harness, "s1").await;
@@ -504,7 +504,7 @@ async fn a_receiver_that_is_no_node_confirms_commits() {
     let (mut receiver, _dir) = receivewal(&harness, "recv").await;
     // Connected is not enough: PostgreSQL counts a receiver only once it has flushed something.
     let confirms = |row: &SenderRow| row.name == "recv" && row.state == Stream::Streaming && row.flush.is_some();
-    let senders = |m: Model| {
+    let senders = |m: LabModel| {
         m.primary_node()
             .and_then(|p| p.sample.clone())
             .map_or(Vec::new(), |s| s.senders)

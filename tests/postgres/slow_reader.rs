@@ -1,6 +1,6 @@
 //! A learner waits a minute at each text of the first stage, and its evidence is still on the smallest screen.
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::lessons::script::{Script, StepProgress};
 use replab_ui::{Omissions, View, render_and_report};
@@ -25,10 +25,10 @@ async fn read_slowly(lesson: &str, variant: &str) -> Option<Vec<String>> {
     let (topology, writer) = shape_of(lesson);
     let mut harness = Harness::in_docker(18, topology, writer).await?;
     harness.listen();
-    harness.session.lab.shared.script = Some(Script {
+    harness.session.lab.set_lesson(Some(Script {
         interactive: true,
         ..script_of(lesson, variant)
-    });
+    }));
 
     let mut view = View {
         size: (80, 24),
@@ -37,7 +37,7 @@ async fn read_slowly(lesson: &str, variant: &str) -> Option<Vec<String>> {
     let mut screens = Vec::new();
     let mut faults = Vec::new();
     loop {
-        let is_waiting = |model: Model| script(model).is_over() || expected_key(script(model)).is_some();
+        let is_waiting = |model: LabModel| script(model).is_over() || expected_key(script(model)).is_some();
         harness.until_true("the next text", is_waiting).await;
         let played = script(harness.model());
         let Some(key) = expected_key(played).filter(|_| !played.is_over()) else {

@@ -6,7 +6,7 @@ use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 use replab_ui::view::View;
 use replab_ui::{ColourMode, Shade};
 
@@ -24,15 +24,13 @@ async fn lab() -> Option<Harness> {
     Some(harness)
 }
 
-fn link(model: Model, node: &str) -> LinkStatus {
+fn link(model: LabModel, node: &str) -> LinkStatus {
     model.standby_status(model.node(&name(node)).unwrap()).link
 }
 
-fn picture(model: Model, width: u16, height: u16) -> String {
-    let lab = Lab {
-        shared: model.shared.clone(),
-        groups: vec![model.group.clone()],
-    };
+fn picture(model: LabModel, width: u16, height: u16) -> String {
+    let mut lab = Lab::from(model.group.clone());
+    lab.shared = model.shared.clone();
     let mut terminal = ratatui::Terminal::new(ratatui::backend::TestBackend::new(width, height)).unwrap();
     terminal
         .draw(|frame| replab_ui::render(frame, &lab, &View::new(ColourMode::Full, Shade::Dark)))
@@ -61,7 +59,7 @@ async fn waits_and_rule_are_those_of_the_server_where_the_clients_are() {
         .await;
     harness.command("promote s1").await;
     let from = harness.model().shared.now;
-    let sampled = |m: Model| {
+    let sampled = |m: LabModel| {
         ["p", "s1", "s2"]
             .iter()
             .all(|n| m.node(&name(n)).unwrap().sampled_at > Some(from))
@@ -139,7 +137,7 @@ async fn commits_that_a_healthy_standby_confirms_are_not_reported_as_blocked() {
     let samples = Cell::new(0_usize);
 
     // What a busy machine really makes wait is long; everything else is not to be shown.
-    let check = |m: Model| {
+    let check = |m: LabModel| {
         // A machine that is stalled for half a second makes s1 silent: then commits are held.
         if matches!(link(m, "s1"), LinkStatus::Connected(_)) {
             assert_eq!(

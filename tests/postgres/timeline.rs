@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use replab_model::cluster::command::Rate;
+use replab_model::cluster::incident::diagram::BracketKind;
 use replab_model::cluster::messages::{Msg, WriterPlan};
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::work::ledger::Ack;
-use replab_model::diagnosis::incident::diagram::BracketKind;
-use replab_model::{Model, Stamp};
+use replab_model::{LabModel, Stamp};
 use replab_recording::RecordingIndex;
 
 use crate::support::harness::Harness;
 use crate::support::recordings::messages;
 
-fn acked(model: Model) -> u64 {
+fn acked(model: LabModel) -> u64 {
     model.ledger.counts().acked
 }
 

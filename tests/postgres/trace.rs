@@ -6,15 +6,16 @@ use std::ops::Range;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::work::trace::{CommitTrace, Release, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
+use replab_model::cluster::work::trace_wording;
 use replab_model::vocabulary::rng::SeededRng;
 use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::{Lsn, Model};
+use replab_model::{LabModel, Lsn};
 use replab_runtime::docker::RelayMode;
 
 use crate::support::firewall::Firewall;
 use crate::support::harness::{Harness, name};
 
-fn last_trace(model: Model<'_>) -> &CommitTrace {
+fn last_trace(model: LabModel<'_>) -> &CommitTrace {
     model.shared.traces.last().expect("a trace")
 }
 
@@ -60,7 +61,7 @@ fn round_trip_us(trace: &CommitTrace, standby: &str) -> u64 {
 async fn traces_obey_their_links(mut harness: Harness) {
     let trace = trace_after(&mut harness, &["slow p s1 40ms", "sync first 1 (s1, s2)"]).await;
     assert!(round_trip_us(&trace, "s1") >= 80_000, "{trace:#?}");
-    assert_eq!(trace.released_by(), Some("s1"), "{trace:#?}");
+    assert_eq!(trace_wording::released_by(&trace), Some("s1"), "{trace:#?}");
     assert!(trace.releasing_reply().unwrap().message >= TraceMessage::Flushed);
     let is_sidecar = harness.model().shared.platform.sidecar_reason.is_some();
     assert_eq!(
@@ -109,7 +110,7 @@ async fn traces_obey_their_links(mut harness: Harness) {
     harness.command("heal").await;
     let released = complete_trace(&mut harness).await;
     assert_eq!(
-        (released.op, released.released_by()),
+        (released.op, trace_wording::released_by(&released)),
         (blocked.op, Some("s1")),
         "{released:#?}"
     );
@@ -122,7 +123,10 @@ async fn traces_obey_their_links(mut harness: Harness) {
     .await;
 
     assert_eq!(
-        (trace.released_by(), wal_to(&trace, "s2").from.to_string().as_str()),
+        (
+            trace_wording::released_by(&trace),
+            wal_to(&trace, "s2").from.to_string().as_str()
+        ),
         (Some("none"), "s1")
     );
     assert!(
@@ -197,7 +201,7 @@ async fn check_seeds(seeds: Range<u64>) {
             CommitLevel::On if !is_off => TraceMessage::Flushed,
             CommitLevel::RemoteApply if !is_off => TraceMessage::Replayed,
             _ => {
-                assert_eq!(trace.released_by(), Some("none"), "{case}");
+                assert_eq!(trace_wording::released_by(&trace), Some("none"), "{case}");
                 continue;
             }
         };
@@ -325,7 +329,7 @@ async fn direct_links_show_only_the_client() {
         .await;
     let messages: Vec<_> = trace.events.iter().map(|event| event.message).collect();
     assert_eq!(
-        (messages, trace.released_by()),
+        (messages, trace_wording::released_by(&trace)),
         (vec![TraceMessage::Commit, TraceMessage::Answer], None)
     );
     assert_eq!(trace.clock, TraceClock::ClientRelay);

@@ -11,7 +11,7 @@ use replab_model::cluster::nodes::topology::Topology;
 use replab_model::diagnosis::explanation::Diagnosis;
 use replab_model::diagnosis::repairs::saving::Discard;
 use replab_model::diagnosis::situation::Situation;
-use replab_model::{Lsn, Model};
+use replab_model::{LabModel, Lsn};
 
 use crate::support::harness::{Harness, name};
 
@@ -56,7 +56,7 @@ async fn until_caught_up(harness: &mut Harness, standby: &str) {
 
 /// Waits until the lab has counted, by itself, what a rejoin of this node would discard.
 async fn until_counted(harness: &mut Harness, node: &str) -> TransactionCount {
-    let counted = |model: Model| match model.discard_of_rejoin(&name(node))? {
+    let counted = |model: LabModel| match model.discard_of_rejoin(&name(node))? {
         Discard::Counted(count) => Some(count),
         Discard::Uncounted => None,
     };
@@ -69,7 +69,7 @@ async fn create_table_and_cut(harness: &mut Harness) {
     harness.command("cut p | s1 s2").await;
 }
 
-fn first_problem(model: Model, node: &str) -> Option<Diagnosis> {
+fn first_problem(model: LabModel, node: &str) -> Option<Diagnosis> {
     let node = model.node(&name(node))?;
     let findings = model.findings_of(node);
     let problem = findings.iter().find(|finding| finding.is_problem())?;
@@ -78,7 +78,7 @@ fn first_problem(model: Model, node: &str) -> Option<Diagnosis> {
 
 /// Runs the lab command that `why` shows, which has to save the node's 70 rows and rejoin it.
 async fn follow_advice_to_save(harness: &mut Harness, node: &str) {
-    let advised = |model: Model| first_problem(model, node)?.lab_command;
+    let advised = |model: LabModel| first_problem(model, node)?.lab_command;
     let command = harness.until("a lab command", advised).await.to_string();
     assert_eq!(command, format!("rejoin {node}"));
 
@@ -111,15 +111,17 @@ async fn lost_transactions_are_listed_with_their_statements(mut harness: Harness
     let origin = replab_model::cluster::command::CommandOrigin::User;
     let command = format!("sql p {blocked}").parse().unwrap();
     harness.session.submit(command, origin).unwrap();
-    let is_blocked =
-        |model: Model| model.wait_of_statement(model.shared.statements.back().unwrap()) == Some(SessionWait::Standby);
+    let is_blocked = |model: LabModel| {
+        model.wait_of_statement(model.shared.statements.back().unwrap()) == Some(SessionWait::Standby)
+    };
     harness.until_true("the blocked commit", is_blocked).await;
 
     harness.command("kill p").await;
-    let has_failed = |model: Model| matches!(model.shared.statements.back().unwrap().state, StatementState::Failed(_));
+    let has_failed =
+        |model: LabModel| matches!(model.shared.statements.back().unwrap().state, StatementState::Failed(_));
     harness.until_true("the lost connection", has_failed).await;
     harness.command("promote s1").await;
-    let in_state_line = |model: Model| match model.situation() {
+    let in_state_line = |model: LabModel| match model.situation() {
         Situation::LostWrites(Some(_), work) => work.transactions,
         _ => None,
     };
@@ -173,7 +175,7 @@ async fn the_only_running_copy_is_counted_and_saved(mut harness: Harness) {
     for command in ["kill p", "shell s2 pg_ctl start && pg_ctl promote"] {
         harness.command(command).await;
     }
-    let is_promoted = |model: Model| model.primary == Some(name("s2"));
+    let is_promoted = |model: LabModel| model.primary == Some(name("s2"));
     harness.until_true("the promotion", is_promoted).await;
     let conninfo = "host=$S2_HOST port=$S2_PORT user=replab_repl application_name=s1";
     let settings = format!(
@@ -253,7 +255,7 @@ async fn damaged_wal_never_gives_an_exact_count(mut harness: Harness) {
     }
     let end = harness.psql("p", "SELECT pg_current_wal_flush_lsn()").await;
     let end: Lsn = end.parse().unwrap();
-    let is_sampled = |model: Model| model.node(&name("p")).unwrap().sample.as_ref().unwrap().wal >= end;
+    let is_sampled = |model: LabModel| model.node(&name("p")).unwrap().sample.as_ref().unwrap().wal >= end;
     harness.until_true("the sample", is_sampled).await;
 
     let file = format!("$PGDATA/pg_wal/{}", segments[1]);
@@ -395,7 +397,7 @@ async fn a_standby_with_a_recovery_target_is_not_switched_to(mut harness: Harnes
         .psql("s1", "ALTER SYSTEM SET recovery_target_name = 'never'")
         .await;
     harness.command("restart s1").await;
-    let has_warning = |model: Model| {
+    let has_warning = |model: LabModel| {
         let node = model.node(&name("s1")).unwrap();
         let findings = model.findings_of(node);
         node.is_responding() && findings.iter().any(|finding| !finding.is_problem())
@@ -414,7 +416,7 @@ async fn a_dump_covers_the_rows_that_arrive_after_the_count(mut harness: Harness
     for command in ["cut p s1", "promote s1"] {
         harness.command(command).await;
     }
-    let has_rows = |rows: u64| move |model: Model| matches!(model.discard_of_rejoin(&name("s2")), Some(Discard::Counted(count)) if count.rows() == rows);
+    let has_rows = |rows: u64| move |model: LabModel| matches!(model.discard_of_rejoin(&name("s2")), Some(Discard::Counted(count)) if count.rows() == rows);
     harness.psql("p", INSERT).await;
     harness.until_true("the first count", has_rows(70)).await;
 

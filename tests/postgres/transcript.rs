@@ -1,6 +1,6 @@
 //! What a lesson shows of the programs that it runs.
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::lessons::script::Script;
 use replab_scenario::{Consent, Edition};
@@ -25,12 +25,12 @@ everywhere! { WriterPlan::default();
 async fn a_failed_program_keeps_its_own_lines(mut harness: Harness) {
     let lesson = replab_scenario::parse_with("test", LESSON, Edition::default(), Consent::Given);
     harness.listen();
-    harness.session.lab.shared.script = Some(Script {
+    harness.session.lab.set_lesson(Some(Script {
         interactive: true,
         ..lesson.unwrap().script
-    });
+    }));
     harness
-        .until_true("the text", |model: Model| script(model).at == 1)
+        .until_true("the text", |model: LabModel| script(model).at == 1)
         .await;
 
     let output = &script(harness.model()).transcript[0].output;

@@ -3,7 +3,7 @@
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::watch::comparison::Comparison;
 use replab_model::cluster::nodes::watch::{ServerRows, row_text};
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 use replab_pg::watch::{WATCH_ROW_LIMIT, WATCH_TIMEOUT};
 
 use crate::support::harness::{Harness, name};
@@ -11,13 +11,13 @@ use crate::support::harness::{Harness, name};
 const ORDERS: &str = "SELECT id, item FROM replab.orders ORDER BY id";
 const SESSIONS: &str = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'replab watch'";
 
-fn server<'a>(model: Model<'a>, node: &str) -> Option<&'a ServerRows> {
+fn server<'a>(model: LabModel<'a>, node: &str) -> Option<&'a ServerRows> {
     model.shared.watch.as_ref()?.servers.get(&name(node))
 }
 
 /// Waits until the watch shows these rows of a node, live.
 async fn until_shown(harness: &mut Harness, node: &str, rows: &str) {
-    let shown = |m: Model| m.shared.watch.as_ref()?.live_text(m.node(&name(node))?);
+    let shown = |m: LabModel| m.shared.watch.as_ref()?.live_text(m.node(&name(node))?);
     harness
         .until_true(&format!("{rows} on {node}"), |m| shown(m).as_deref() == Some(rows))
         .await;

@@ -3,8 +3,9 @@
 use replab::app::sandboxes::prepare_view;
 use replab_model::cluster::command::{Command, WhyCommand};
 use replab_model::cluster::messages::WriterPlan;
+use replab_model::commands::why::diagnoses;
 use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 use replab_ui::input::keys::{Intent, Key, KeyInput};
 
 use crate::support::harness::Harness;
@@ -40,8 +41,8 @@ faults! {
     rule_without_its_standby: "sync first 1 (s1); remove s1", "synchronous-rule", ('r', "add s1");
 }
 
-fn first_finding(model: Model) -> Option<Diagnosis> {
-    let (_, first) = WhyCommand::Cluster.diagnoses(model).into_iter().next()?;
+fn first_finding(model: LabModel) -> Option<Diagnosis> {
+    let (_, first) = diagnoses(&WhyCommand::Cluster, model.state()).into_iter().next()?;
     Some(first)
 }
 

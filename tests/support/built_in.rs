@@ -1,6 +1,6 @@
 //! Built-in lessons, for tests that play them in a `Harness`.
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::lessons::script::Script;
@@ -27,6 +27,6 @@ pub fn shape_of(lesson: &str) -> (Topology, WriterPlan) {
 }
 
 /// The lesson that is playing.
-pub fn script(model: Model<'_>) -> &Script {
-    model.shared.script.as_ref().unwrap()
+pub fn script(model: LabModel<'_>) -> &Script {
+    model.script().unwrap()
 }

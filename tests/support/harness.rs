@@ -22,7 +22,7 @@ use replab_model::cluster::work::dumps::DumpDirectory;
 use replab_model::commands::admit::check_admission;
 use replab_model::lessons::script::Script;
 use replab_model::vocabulary::ids::OpId;
-use replab_model::{Lab, LabStage, Model, NodeName};
+use replab_model::{Lab, LabModel, LabStage, NodeName};
 use replab_pg::TemplateKey;
 use replab_recording::{FORMAT, Header};
 use replab_runtime::docker::{DockerRuntime, Engine, Image, RelayMode};
@@ -256,7 +256,7 @@ impl Harness {
         harness
     }
 
-    pub fn model(&self) -> Model<'_> {
+    pub fn model(&self) -> LabModel<'_> {
         self.session.lab.first_group()
     }
 
@@ -301,7 +301,7 @@ impl Harness {
     }
 
     /// Processes messages until the probe returns a value.
-    pub async fn until<T>(&mut self, what: &str, probe: impl Fn(Model) -> Option<T>) -> T {
+    pub async fn until<T>(&mut self, what: &str, probe: impl Fn(LabModel) -> Option<T>) -> T {
         self.until_within(DEADLINE, what, |lab| probe(lab.first_group())).await
     }
 
@@ -333,7 +333,7 @@ impl Harness {
     }
 
     /// The same for a condition.
-    pub async fn until_true(&mut self, what: &str, holds: impl Fn(Model) -> bool) {
+    pub async fn until_true(&mut self, what: &str, holds: impl Fn(LabModel) -> bool) {
         self.run_until(DEADLINE, what, &mut |lab| holds(lab.first_group()))
             .await;
     }
@@ -373,7 +373,7 @@ impl Harness {
     }
 
     /// Runs the lab during `work`, inspecting the model throughout.
-    pub async fn during<T>(&mut self, work: impl Future<Output = T>, mut inspect: impl FnMut(Model)) -> T {
+    pub async fn during<T>(&mut self, work: impl Future<Output = T>, mut inspect: impl FnMut(LabModel)) -> T {
         tokio::pin!(work);
         let mut clock = interval(TICK);
         loop {
@@ -396,7 +396,7 @@ impl Harness {
     pub async fn try_command(&mut self, text: &str) -> Result<Duration, String> {
         let command: Command = text.parse().unwrap_or_else(|e| panic!("{text}: {e}"));
         if self.session.lab.group_count() == 1 {
-            check_admission(self.model(), &command)?;
+            check_admission(self.model().state(), &command)?;
         }
         let first = self.model().shared.next_op;
         let began = Instant::now();
@@ -443,7 +443,7 @@ impl Harness {
     }
 
     /// The same, inspecting the model meanwhile.
-    pub async fn psql_while(&mut self, node: &str, sql: &str, inspect: impl FnMut(Model)) -> Result<String, String> {
+    pub async fn psql_while(&mut self, node: &str, sql: &str, inspect: impl FnMut(LabModel)) -> Result<String, String> {
         // A separately initialised server (the tests call it x) has no database of the lab's.
         self.psql_in(if node == "x" { "postgres" } else { "lab" }, node, sql, inspect)
             .await
@@ -492,7 +492,7 @@ impl Harness {
         database: &str,
         node: &str,
         sql: &str,
-        inspect: impl FnMut(Model),
+        inspect: impl FnMut(LabModel),
     ) -> Result<String, String> {
         let mut psql = self.psql_for(database, node, sql).await?;
         let output = self.during(psql.output(), inspect).await.map_err(|e| e.to_string())?;

@@ -2,7 +2,7 @@
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::journal::{EntryKind, Journal, JournalEntry, Tone};
 use replab_model::cluster::symptom::Symptom;
 
@@ -88,7 +88,7 @@ pub trait HasJournal {
     }
 }
 
-impl HasJournal for Model<'_> {
+impl HasJournal for LabModel<'_> {
     fn journal_entries(&self) -> &Journal {
         &self.shared.journal
     }

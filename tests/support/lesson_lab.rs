@@ -146,7 +146,7 @@ impl Lab {
     }
 
     pub fn script(&self) -> &Script {
-        self.model.shared.script.as_ref().unwrap()
+        self.model.script().unwrap()
     }
 
     pub fn details(&self) -> Vec<&str> {

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use replab_model::cluster::decisions::step_record::StepRecord;
 use replab_model::cluster::journal::EntryKind;
-use replab_model::lessons::script::StepRecord;
 use replab_model::vocabulary::text::clip_chars;
 use replab_model::{Lab, OpId, Stamp};
 use replab_recording::Entry;
@@ -41,7 +41,7 @@ impl Outcomes {
     }
 
     fn finish(mut self, lab: &Lab) -> String {
-        if let Some(script) = lab.shared.lesson().filter(|script| script.interactive) {
+        if let Some(script) = lab.lesson().filter(|script| script.interactive) {
             let points = LearnerReport::from_script(script, lab.shared.now).points;
             writeln!(self.text, "points: {points}").unwrap();
         }
@@ -89,7 +89,7 @@ impl Outcomes {
     }
 
     fn lesson(&mut self, lab: &Lab) -> Vec<String> {
-        let Some(script) = lab.shared.lesson() else {
+        let Some(script) = lab.lesson() else {
             return Vec::new();
         };
 

@@ -106,7 +106,7 @@ phrases! {
     "src/model/lessons/playing.rs" {
         LESSON_STOPS_AT = "the lesson stops here, at step {} of {}";
     }
-    "src/model/lessons/playing/goal_queries.rs" {
+    "src/model/lessons/playing/feedback.rs" {
         ON_NODE = "on {}, {}";
     }
     "src/model/lessons/playing/your_turn.rs" {
@@ -118,7 +118,7 @@ phrases! {
         ACKNOWLEDGED_WRITE = "acknowledged write";
         LOST_BY_PROMOTION = "{} had more WAL than {}; {} {} lost.";
     }
-    "src/model/lessons/script/task.rs" {
+    "src/model/cluster/lesson_policy.rs" {
         NO_LAB_COMMANDS = "use the shell and SQL";
     }
     "src/model/lessons/script/typed.rs" {

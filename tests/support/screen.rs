@@ -107,14 +107,14 @@ pub fn reads(script: &Script, at: usize) -> Lab {
         .enumerate()
         .filter(|(_, step)| matches!(step.kind, StepKind::Ask(_)));
     let answers = answers.map(|(of, _)| wrong(of)).collect();
-    model.shared.script = Some(Script {
+    model.set_lesson(Some(Script {
         at,
         progress,
         results,
         answers,
         interactive: true,
         ..script.clone()
-    });
+    }));
     model
 }
 

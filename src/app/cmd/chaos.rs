@@ -18,7 +18,7 @@ use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::work::ledger;
 use replab_model::commands::admit::check_admission;
 use replab_model::vocabulary::text::count_with_noun;
-use replab_model::{LabStage, Model, Op, OpId, Shared};
+use replab_model::{LabModel, LabStage, Op, OpId, Shared};
 use replab_report::Report;
 use replab_report::chaos::{ActionOutcome, ActionReport, ChaosReport, RoundReport};
 
@@ -237,7 +237,7 @@ impl<'a> ChaosRun<'a> {
     }
 
     /// A chaos lab has exactly one group.
-    fn model(&self) -> Model<'_> {
+    fn model(&self) -> LabModel<'_> {
         self.session.lab.first_group()
     }
 
@@ -254,7 +254,7 @@ impl<'a> ChaosRun<'a> {
     }
 
     /// Runs the lab until `condition` holds (true), or until the time limit (false).
-    async fn wait_until(&mut self, limit: Duration, condition: impl Fn(Model) -> bool) -> bool {
+    async fn wait_until(&mut self, limit: Duration, condition: impl Fn(LabModel) -> bool) -> bool {
         self.session
             .run_until(Some(limit), |lab| condition(lab.first_group()))
             .await
@@ -335,7 +335,7 @@ impl<'a> ChaosRun<'a> {
 
         for action in round.actions {
             self.run_for(Duration::from_millis(action.after_ms)).await;
-            let is_admitted = |model: Model| check_admission(model, &action.command).is_ok();
+            let is_admitted = |model: LabModel| check_admission(model.state(), &action.command).is_ok();
             self.wait_until(Duration::from_millis(action.retry_ms), is_admitted)
                 .await;
             let report = self.run_command(&action.command).await?;
@@ -358,7 +358,7 @@ impl<'a> ChaosRun<'a> {
     async fn issue_command(
         &mut self,
         command: &Command,
-        is_background: fn(Model, &Op) -> bool,
+        is_background: fn(LabModel, &Op) -> bool,
     ) -> InvariantResult<(ActionReport, Vec<OpId>)> {
         let mut report = ActionReport {
             at_ms: now_ms(&self.session),
@@ -366,7 +366,7 @@ impl<'a> ChaosRun<'a> {
             ..ActionReport::default()
         };
 
-        if let Err(why) = check_admission(self.model(), command) {
+        if let Err(why) = check_admission(self.model().state(), command) {
             report.outcome = ActionOutcome::Refused;
             report.why = Some(why);
             return Ok((report, Vec::new()));
@@ -383,7 +383,7 @@ impl<'a> ChaosRun<'a> {
         _ = self.session.submit(command.clone(), CommandOrigin::Script);
         let ids: Vec<OpId> = (first_op..self.model().shared.next_op).map(OpId).collect();
 
-        let is_done = |model: Model| {
+        let is_done = |model: LabModel| {
             let mut running = ids.iter().filter_map(|id| model.shared.ops.get(id));
             running.all(|op| is_background(model, op))
         };
@@ -423,7 +423,7 @@ impl<'a> ChaosRun<'a> {
         loop {
             let idle_ms = last_repair_at.elapsed().as_millis() as u64;
             let next = repair::next_repair_command(self.model(), idle_ms)
-                .filter(|command| check_admission(self.model(), command).is_ok());
+                .filter(|command| check_admission(self.model().state(), command).is_ok());
             if let Some(command) = &next {
                 self.run_repair_command(command).await?;
                 last_repair_at = Instant::now();

@@ -54,7 +54,7 @@ pub(crate) async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], 
             return Ok(code);
         }
 
-        let is_success = |recorded: &Recording| recorded.end.shared.lesson().is_some_and(finished_without_failures);
+        let is_success = |recorded: &Recording| recorded.end.lesson().is_some_and(finished_without_failures);
         if let Some(recorded) = recorded
             .as_ref()
             .filter(|recorded| code == exit::OK && is_success(recorded))
@@ -136,7 +136,7 @@ async fn record_lesson_if_outdated(
         let has_same_steps = |current: &Script| steps_without_notes(current).eq(steps_without_notes(played));
         finished_without_failures(played) && played.screen_wait == ScreenWait::Settled && editions.any(has_same_steps)
     };
-    let played = published.as_ref().and_then(|recorded| recorded.end.shared.lesson());
+    let played = published.as_ref().and_then(|recorded| recorded.end.lesson());
     if played.is_some_and(is_up_to_date) {
         return Ok((exit::OK, published));
     }
@@ -169,7 +169,7 @@ pub(super) async fn record_for_publishing(
 
 /// Why a run can't be published.
 pub(super) fn describe_failure(recorded: Option<&Recording>) -> String {
-    let script = recorded.and_then(|recorded| recorded.end.shared.lesson());
+    let script = recorded.and_then(|recorded| recorded.end.lesson());
     let failed_step = script.and_then(|script| {
         let at = script.results.iter().position(|result| !result.ok)?;
         let result = script.results[at].describe(&script.steps[at]);
@@ -204,7 +204,7 @@ fn publish_recording(dir: &Path, script: &Script, recorded: &Recording) -> Resul
     let is_earlier_run = |earlier: Recording| {
         let is_same_lesson = |played: &Script| !played.interactive && played.file_stem() == script.file_stem();
         earlier.index.header.started == recorded.index.header.started
-            || earlier.end.shared.lesson().is_some_and(is_same_lesson)
+            || earlier.end.lesson().is_some_and(is_same_lesson)
     };
     if recording.is_file() && !read_recording(dir, script).is_some_and(is_earlier_run) {
         keep_users_file(&recording)?;

@@ -160,14 +160,14 @@ fn replay_as_text(bytes: &Vec<u8>, index: &RecordingIndex, mode: &RunMode) -> Re
     let mut player = RecordingPlayer::default();
     let failed = |why: String| eyre!("{why}");
     while player.step_to_next_change(index, bytes).map_err(failed)? {
-        printer.print_new_progress(&player.lab.shared)?;
+        printer.print_new_progress(&player.lab)?;
     }
 
     player
         .seek(index, bytes, index.last_message_at())
         .map_err(failed)
         .wrap_err("the end")?;
-    printer.print_new_progress(&player.lab.shared)?;
+    printer.print_new_progress(&player.lab)?;
 
     let report = Report::from_lab(&player.lab);
     printer.print_final_summary(&player.lab, &report)?;

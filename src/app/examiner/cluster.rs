@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use replab_model::cluster::command::{Command, Sql};
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_model::cluster::work::exam::{Grade, Trial};
 use replab_model::{Lab, Node, NodeName};
 use replab_pg::Control;
@@ -21,7 +21,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 #[derive(Clone)]
 pub struct LabHandle {
     pub states: watch::Receiver<Arc<Lab>>,
-    pub inbox: mpsc::Sender<Msg>,
+    pub inbox: mpsc::Sender<Event>,
     /// For SQL that the journal need not show.
     pub control: Arc<ControlOfNode>,
 }
@@ -88,7 +88,10 @@ impl LabHandle {
 
     pub(super) async fn report_grade(&self, trial: Trial, grade: Grade, why: &str) {
         // The lab may be closing.
-        let _ = self.inbox.send(Msg::Graded(trial, grade, why.replace('\n', " "))).await;
+        let _ = self
+            .inbox
+            .send(Event::Graded(trial, grade, why.replace('\n', " ")))
+            .await;
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use replab_exam::TrialReport;
 use replab_model::cluster::command::{HandoverCommand, PRIMARY_HOST};
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_model::cluster::work::exam::{Grade, Trial};
 use replab_model::cluster::work::shop::ShopActivity;
 use replab_pg::sql::DATABASE;
@@ -122,7 +122,7 @@ async fn report_activity(cluster: &LabHandle, mut output: broadcast::Receiver<Ve
 
         activity.idle_ms = ordered_at.elapsed().as_millis() as u64;
         // The lab may be closing.
-        let _ = cluster.inbox.send(Msg::Shop(activity.clone())).await;
+        let _ = cluster.inbox.send(Event::Shop(activity.clone())).await;
     }
 }
 

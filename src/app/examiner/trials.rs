@@ -24,7 +24,7 @@ use replab_model::cluster::network::links::{LinkEnd, LinkFaultKind, LinkSelector
 use replab_model::cluster::replication::status::LinkStatus;
 use replab_model::cluster::work::exam::Trial;
 use replab_model::vocabulary::terms::Stream;
-use replab_model::{Lab, Model, Node, NodeName};
+use replab_model::{Lab, LabModel, Node, NodeName};
 use replab_pg::sql;
 use replab_relay::tap::{PRIMARY, Trap};
 use tokio::time::{sleep, timeout};
@@ -159,12 +159,12 @@ impl Examiner<'_> {
                 } else {
                     injected.saved_changes = self.save_changes_of(old).await?;
                 }
-                self.fail_over(PowerAction::Kill.command_for(old.clone()), DETECTION_DELAY, roles)
+                self.fail_over(Command::power(PowerAction::Kill, old.clone()), DETECTION_DELAY, roles)
                     .await?;
             }
             Trial::Disconnect => self.release_held_message(),
             Trial::Frozen => {
-                self.fail_over(PowerAction::Freeze.command_for(old.clone()), DETECTION_DELAY, roles)
+                self.fail_over(Command::power(PowerAction::Freeze, old.clone()), DETECTION_DELAY, roles)
                     .await?;
             }
             Trial::Cut => {
@@ -172,11 +172,15 @@ impl Examiner<'_> {
                 self.fail_over(isolate.into(), DETECTION_DELAY, roles).await?;
             }
             Trial::Outage => {
-                self.fail_over(PowerAction::Kill.command_for(old.clone()), self.limits.outage, roles)
-                    .await?;
+                self.fail_over(
+                    Command::power(PowerAction::Kill, old.clone()),
+                    self.limits.outage,
+                    roles,
+                )
+                .await?;
             }
             Trial::Promotion => {
-                self.fail_over(PowerAction::Kill.command_for(old.clone()), DETECTION_DELAY, roles)
+                self.fail_over(Command::power(PowerAction::Kill, old.clone()), DETECTION_DELAY, roles)
                     .await?;
             }
             Trial::Switchover => {
@@ -201,9 +205,9 @@ impl Examiner<'_> {
                 }
             }
             Trial::Restart => {
-                self.interrupt_service(PowerAction::Stop.command_for(old.clone()), DETECTION_DELAY)
+                self.interrupt_service(Command::power(PowerAction::Stop, old.clone()), DETECTION_DELAY)
                     .await?;
-                cluster.execute(PowerAction::Start.command_for(old.clone())).await?;
+                cluster.execute(Command::power(PowerAction::Start, old.clone())).await?;
             }
         }
 
@@ -285,14 +289,14 @@ impl Examiner<'_> {
         let network = &self.addresses.taps.network;
         let is_up = |node: &Node| !node.is_down();
         for name in standbys_matching(&cluster.lab(), |_, node| node.upstream.is_none() && is_up(node)) {
-            cluster.execute(PowerAction::Kill.command_for(name)).await?;
+            cluster.execute(Command::power(PowerAction::Kill, name)).await?;
         }
         if cluster.lab().iter().any(|group| !group.faults().is_empty()) {
             cluster.execute(Command::HEAL).await?;
         }
 
         network.send_modify(|network| network.cut = None);
-        let needs_rejoin = |group: Model, node: &Node| {
+        let needs_rejoin = |group: LabModel, node: &Node| {
             let upstream = node.upstream.as_ref().and_then(|upstream| group.node(upstream));
             !upstream.is_some_and(is_up) || group.standby_status(node).link == LinkStatus::Forked
         };
@@ -320,7 +324,7 @@ impl Examiner<'_> {
 }
 
 /// The nodes that aren't their group's primary and match the predicate.
-fn standbys_matching(lab: &Lab, predicate: impl Fn(Model, &Node) -> bool) -> Vec<NodeName> {
+fn standbys_matching(lab: &Lab, predicate: impl Fn(LabModel, &Node) -> bool) -> Vec<NodeName> {
     let mut names = Vec::new();
     for group in lab.iter() {
         for node in &group.group.nodes {
@@ -334,7 +338,7 @@ fn standbys_matching(lab: &Lab, predicate: impl Fn(Model, &Node) -> bool) -> Vec
 
 /// Whether no operation runs, and every standby responds and streams.
 pub(super) fn is_healthy(lab: &Lab) -> bool {
-    let is_unhealthy = |group: Model, node: &Node| {
+    let is_unhealthy = |group: LabModel, node: &Node| {
         !node.is_responding() || group.standby_status(node).link != LinkStatus::Connected(Stream::Streaming)
     };
     lab.shared.ops.is_empty() && standbys_matching(lab, is_unhealthy).is_empty()

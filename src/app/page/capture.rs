@@ -65,7 +65,7 @@ struct Reading {
 impl Reading {
     /// Takes this state for the frame, unless it is too late or no longer fits the text.
     fn follow(&mut self, lab: &Lab) {
-        let screen = lab.shared.script.as_ref().and_then(|script| script.text_screen);
+        let screen = lab.script().and_then(|script| script.text_screen);
         if let Some(screen) = screen
             && !self.is_up_to_date
         {
@@ -126,11 +126,7 @@ impl<'a> FrameCapture<'a> {
             return reading.follow(lab);
         }
 
-        let is_skipped = lab
-            .shared
-            .script
-            .as_ref()
-            .is_some_and(|script| is_idle(script) || is_tracing(lab));
+        let is_skipped = lab.script().is_some_and(|script| is_idle(script) || is_tracing(lab));
         if !is_skipped {
             self.capture_frame(lab);
         }
@@ -139,7 +135,7 @@ impl<'a> FrameCapture<'a> {
     /// Handles the changes that a message made. `at_next_text` gives the lab before the actions that follow a text
     /// which was passed.
     pub(super) fn handle_lab_change(&mut self, lab: &Lab, at_next_text: impl Fn() -> Lab) {
-        let Some(script) = &lab.shared.script else {
+        let Some(script) = lab.script() else {
             self.assign_marks_to_next_frame(lab.shared.now);
             return;
         };
@@ -182,8 +178,7 @@ impl<'a> FrameCapture<'a> {
 
         // The first text that was passed, and the lab as a reader would have seen it there.
         let at_first_text = passed_texts.first().map(|first| (*first, at_next_text()));
-        let at_first_text =
-            at_first_text.filter(|(first, lab)| lab.shared.script.as_ref().is_some_and(|script| script.at >= *first));
+        let at_first_text = at_first_text.filter(|(first, lab)| lab.script().is_some_and(|script| script.at >= *first));
         if self.reading.is_none() && !script.is_fast_forwarding() {
             self.step_through_new_trace(at_first_text.as_ref().map_or(lab, |(_, lab)| lab));
         }

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use replab_model::Shared;
+use replab_model::Lab;
 use replab_model::lessons::script::{Bookmark, Script, Step};
 use replab_scenario::course::Course;
 use replab_ui::saved_progress::{SavedProgress, StageStatus};
@@ -65,7 +65,7 @@ pub(crate) struct ProgressTracker {
 }
 
 impl ProgressTracker {
-    pub(crate) fn new(lab: &Shared, course: &Course) -> Self {
+    pub(crate) fn new(lab: &Lab, course: &Course) -> Self {
         let is_from_stage = |script: &Script| {
             let saved = saved_progress_of(script, course);
             saved.stage_of_arrival(script, course).is_some()
@@ -79,14 +79,14 @@ impl ProgressTracker {
     /// If the position has changed, calls `before_saving` and saves it. Returns a warning for the user, if there is one.
     pub(crate) fn record_position(
         &mut self,
-        lab: &Shared,
+        lab: &Lab,
         course: &Course,
         before_saving: impl FnOnce(),
     ) -> Option<String> {
         let script = lab
             .lesson()
             .filter(|script| script.interactive && script.jump.is_none())?;
-        let position = Position::of(script, &lab.lab, course);
+        let position = Position::of(script, &lab.shared.lab, course);
         let latest = latest_lesson(script, &position, course);
 
         let mut warning = None;

@@ -91,12 +91,12 @@ impl Audience {
                 ..Self::default()
             };
 
-            if let Some(script) = lab.shared.lesson() {
+            if let Some(script) = lab.lesson() {
                 self.read_lesson(script);
             }
         }
 
-        let asking = lab.shared.script.as_ref().filter(|script| script.is_awaiting_answer());
+        let asking = lab.script().filter(|script| script.is_awaiting_answer());
         self.open_question =
             asking.and_then(|script| Some((script.at, script.question_at_step(script.at)?.choices.len())));
     }

@@ -115,7 +115,7 @@ impl Broadcast {
                 ..SentState::default()
             };
             self.encoder.forget_last_frame();
-            let title = lab.shared.lesson().map_or("replab", |script| &script.title);
+            let title = lab.lesson().map_or("replab", |script| &script.title);
             event.lab = Some(json!({
                 "number": self.labs,
                 "title": title,
@@ -135,7 +135,7 @@ impl Broadcast {
 
         // A lesson's own actions are not sent as marks: they could reveal an incident's cause.
         let unsent = marks.iter().skip(self.sent.marks);
-        let public = unsent.filter(|mark| (mark.is_chapter || lab.shared.script.is_none()) && !is_secret(&mark.text));
+        let public = unsent.filter(|mark| (mark.is_chapter || lab.script().is_none()) && !is_secret(&mark.text));
         event.marks = public.map(|mark| (mark.text.as_str(), mark.is_chapter)).collect();
         self.sent.marks = marks.len();
 
@@ -168,7 +168,7 @@ impl Broadcast {
         class: &ClassStatus,
         event: &mut BroadcastEvent<'_>,
     ) {
-        let Some(script) = &lab.shared.script else { return };
+        let Some(script) = lab.script() else { return };
         if script.is_fast_forwarding() {
             return;
         }
@@ -205,7 +205,7 @@ impl Broadcast {
 /// What the lab has typed for the text on the screen, and then what its turn asks for. These commands are from the
 /// lesson's file, but their output may quote a file into which the presenter has typed a password.
 fn lessons_own_commands(lab: &Lab, secrets: &[&Secret]) -> Vec<TranscriptEntry> {
-    let Some(script) = &lab.shared.script else {
+    let Some(script) = lab.script() else {
         return Vec::new();
     };
 
@@ -221,7 +221,7 @@ fn lessons_own_commands(lab: &Lab, secrets: &[&Secret]) -> Vec<TranscriptEntry> 
         entry.output = joined(entry.output.lines().map(public_line), "\n");
     }
 
-    let to_type = script.lines_to_type(lab.first_group()).into_iter();
+    let to_type = script.lines_to_type(lab.first_group().state()).into_iter();
     entries.extend(to_type.map(|line| TranscriptEntry {
         step: script.at,
         node: line.node,

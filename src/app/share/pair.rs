@@ -115,7 +115,7 @@ impl PairReporter {
     }
 
     pub(super) fn sync_lesson_progress(&mut self, lab: &Lab) {
-        let Some(script) = lab.shared.lesson() else { return };
+        let Some(script) = lab.lesson() else { return };
         let mut progress = self.progress.borrow().clone();
         if self.lab != lab.shared.lab || script.jump.is_some() {
             self.lab.clone_from(&lab.shared.lab);

@@ -63,14 +63,14 @@ pub(crate) fn open_requested_shell(
     }
     .into();
 
-    if let Err(why) = admit::admit_by_latest_samples(group, &command) {
+    if let Err(why) = admit::admit_by_latest_samples(group.state(), &command) {
         request.answer(Reply::failed(why));
         return false;
     }
 
     let context = Arc::clone(context);
     let is_psql = pane == Some(Program::Psql);
-    let is_limited = lab.shared.limits_learner_sql();
+    let is_limited = lab.shared.lesson.limits_learner_sql;
     let is_recorded = is_psql && context.can_record_psql();
     let banner = if is_psql {
         replab_drive::psql_banner(&context, is_limited)

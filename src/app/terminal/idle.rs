@@ -46,7 +46,7 @@ impl IdleTimer {
 
 fn is_measuring(lab: &Lab) -> bool {
     let shared = &lab.shared;
-    let has_active_lesson = shared.lesson().is_some_and(|script| !waits_for_reader(script));
+    let has_active_lesson = lab.lesson().is_some_and(|script| !waits_for_reader(script));
     // A subscription counts as silent when its last sampled heartbeat is a second old.
     let has_subscriptions = !shared.subscriptions.is_empty();
     shared.stage != LabStage::Live || !shared.ops.is_empty() || has_active_lesson || has_subscriptions
@@ -74,10 +74,10 @@ mod tests {
     fn lab_in(progress: StepProgress) -> Lab {
         let mut lab = Lab::default();
         lab.shared.stage = LabStage::Live;
-        lab.shared.script = Some(Script {
+        lab.set_lesson(Some(Script {
             progress,
             ..Script::new("a", "A lesson", "", vec![Step::default()])
-        });
+        }));
         lab
     }
 

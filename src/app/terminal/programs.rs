@@ -80,7 +80,7 @@ impl Default for Programs {
 impl Programs {
     /// Starts the programs that the view's terminals ask for, if they can run in the live lab.
     pub(crate) fn start_requested(&mut self, lab: &Lab, view: &mut View) {
-        if lab.shared.limits_learner_sql() {
+        if lab.shared.lesson.limits_learner_sql {
             self.end_superusers(view);
         }
         if lab.shared.is_resetting() {
@@ -155,7 +155,7 @@ impl Programs {
 
         let program = RunningProgram {
             number: self.started,
-            is_superuser: terminal.program == Program::Psql && !lab.shared.limits_learner_sql(),
+            is_superuser: terminal.program == Program::Psql && !lab.shared.lesson.limits_learner_sql,
             input,
             size,
             _tasks: tasks.map(AbortOnDropHandle::new),

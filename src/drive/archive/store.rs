@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use replab_model::cluster::archive::listing::{StoreListing, StoredBackup};
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_model::cluster::nodes::sample::Observation;
 use replab_model::{NodeName, escape_control_chars};
 use replab_pg::control::{Control, ControlError};
@@ -180,7 +180,7 @@ impl Known {
     async fn publish(&mut self, lab: &Context, listing: StoreListing) {
         if self.listing != listing {
             self.listing.clone_from(&listing);
-            lab.send_to_model(Msg::Observed(Observation::Store(Box::new(listing))))
+            lab.send_to_model(Event::Observed(Observation::Store(Box::new(listing))))
                 .await;
         }
     }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use replab_model::cluster::command::Sql;
 use replab_model::cluster::command::action::SqlRights;
-use replab_model::cluster::messages::{Milestone, Msg, OpOutput};
+use replab_model::cluster::messages::{Event, Milestone, OpOutput};
 use replab_model::cluster::nodes::sql_result::{SessionState, SqlResult};
 use replab_model::cluster::nodes::statements::Execution;
 use replab_model::{NodeName, lock_ignoring_poison};
@@ -268,7 +268,7 @@ async fn open_session(
         }
 
         drop(requests);
-        lab.send_to_model(Msg::SessionEnded(session, message)).await;
+        lab.send_to_model(Event::SessionEnded(session, message)).await;
     });
     Ok(open)
 }

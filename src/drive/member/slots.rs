@@ -1,7 +1,7 @@
 //! The slots of a node that is a standby again: the lab drops its own where they are not used any more, and keeps those
 //! of other programs.
 
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_model::cluster::nodes::sample::{OtherSlots, Sample};
 use replab_model::{NodeName, lock_ignoring_poison};
 use replab_pg::control::{Control, ControlError};
@@ -67,7 +67,7 @@ pub(super) async fn drop_stale_standby_slots(
     }
 
     if !report.is_empty() {
-        lab.send_to_model(Msg::OtherSlots(node.clone(), report)).await;
+        lab.send_to_model(Event::OtherSlots(node.clone(), report)).await;
     }
     Ok(())
 }

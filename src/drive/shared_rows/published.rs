@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use replab_model::NodeName;
-use replab_model::cluster::messages::{Msg, OpOutput};
+use replab_model::cluster::messages::{Event, OpOutput};
 use replab_model::cluster::nodes::topology::GroupName;
 use replab_model::cluster::primaries::row_checks::CheckProgress;
 use replab_model::cluster::primaries::shared_rows::{ALL_TABLES, DiffResult, ITEMS, ReplicationPair};
@@ -34,7 +34,7 @@ pub async fn check_rows_in_background(
     pair: ReplicationPair,
     includes_clients_rows: bool,
 ) {
-    let report = |progress| lab.send_to_model(Msg::RowsChecked(sides.clone(), progress));
+    let report = |progress| lab.send_to_model(Event::RowsChecked(sides.clone(), progress));
     let check = async {
         report(CheckProgress::Started).await;
         report(boxed(|| check_rows(&lab, &pair, includes_clients_rows)).await).await;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
-use replab_model::cluster::messages::Msg;
+use replab_model::cluster::messages::Event;
 use replab_model::cluster::nodes::psql::{ConnectionId, PsqlEvent};
 use replab_model::{NodeName, lock_ignoring_poison};
 use replab_pg::conf;
@@ -109,6 +109,6 @@ async fn report_events(lab: Weak<Context>, node: NodeName, mut events: mpsc::Rec
         if let PsqlEvent::Ended(_, execution) = &mut event {
             *execution = lab.with_server_clock(&node, std::mem::take(execution)).await;
         }
-        lab.send_to_model(Msg::Psql(connection, event)).await;
+        lab.send_to_model(Event::Psql(connection, event)).await;
     }
 }

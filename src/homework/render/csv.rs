@@ -3,7 +3,7 @@
 use std::iter::once;
 
 use csv::{Terminator, WriterBuilder};
-use replab_model::lessons::script::Solver;
+use replab_model::cluster::decisions::step_record::Solver;
 use replab_model::vocabulary::text::{escape_control_chars, joined};
 
 use super::{files, flags};

@@ -17,6 +17,7 @@ mod archive;
 mod arguments;
 mod compare;
 pub(crate) mod config_line;
+pub mod equivalence;
 pub(crate) mod exam;
 mod facts;
 mod for_group;

@@ -9,14 +9,16 @@
 //! decision, or none if the recorded lab made no such decision at this point. `update/follow.rs` then carries out the
 //! recorded decisions that today's code hasn't proposed.
 
+pub mod step_record;
+
 use std::collections::VecDeque;
 use std::mem::discriminant;
 
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::command::{Command, CommandOrigin};
+use crate::cluster::decisions::step_record::StepRecord;
 use crate::cluster::failover::detector::FailoverCause;
-use crate::lessons::script::StepRecord;
 use crate::{NodeName, OpId};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

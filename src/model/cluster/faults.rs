@@ -8,7 +8,7 @@ use crate::cluster::nodes::sample::NodeState;
 use crate::cluster::nodes::standby_settings::PauseReason;
 use crate::cluster::nodes::topology::RegionName;
 use crate::cluster::patroni::{Member, Service, ServiceState};
-use crate::{Group, Lab, Model, Node, NodeName};
+use crate::{Cluster, Group, Model, Node, NodeName};
 
 /// A fault in force. One of a single node begins as a `NodeFault`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -191,7 +191,7 @@ impl Model<'_> {
     }
 }
 
-impl Lab {
+impl Cluster {
     /// Lets each of several groups see the faults of the others.
     pub(crate) fn share_node_faults(&mut self) {
         if self.group_count() > 1 {

@@ -377,28 +377,18 @@ pub enum Milestone {
     Traced(Box<CommitTrace>),
 }
 
-/// Something that happened.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Msg {
-    /// The lab starts.
-    Open(Box<LabConfig>),
-    /// A command, and where it came from.
-    Command(Command, CommandOrigin),
-    /// A key or command for the lesson.
-    Play(Playback),
-    /// The learner resumes the lesson where they left it in an earlier lab.
-    Resume(Box<Bookmark>),
-    /// The lesson's file has been saved.
-    Revise(Box<Revision>),
+/// What the tasks that talk to the servers report to the lab. Each event becomes a message.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Event {
     /// An observation of a node, the engine, the relays or the disk.
     Observed(Observation),
     /// These writes are about to be sent.
     Tried(Vec<IdRange>),
-    /// The weakest `synchronous_commit` that the commits of each [`Msg::Wrote`] have had, from now on.
+    /// The weakest `synchronous_commit` that the commits of each [`Self::Wrote`] have had, from now on.
     CommitLevel(CommitLevel),
     /// These writes were answered.
     Wrote(Vec<(IdRange, Ack)>),
-    /// This is the write that [`Effect::MarkedWrite`] has asked for.
+    /// This is the write that `Effect::MarkedWrite` has asked for.
     Marked(WriteId),
     /// Whether a read on this node finds the marked write; None if the node has stopped answering.
     Found(WriteId, NodeName, Option<bool>),
@@ -418,7 +408,7 @@ pub enum Msg {
     OtherSlots(NodeName, OtherSlots),
     /// These answers to the query that this operation began to watch have changed.
     Watched(OpId, Vec<(NodeName, WatchAnswer)>),
-    /// These nodes have answered the watched query since the [`Effect::ReadWatch`] with this time.
+    /// These nodes have answered the watched query since the `Effect::ReadWatch` with this time.
     WatchRead(Stamp, Vec<NodeName>),
     /// The lab's own comparison of these two groups has started or ended.
     RowsChecked([GroupName; 2], CheckProgress),
@@ -430,6 +420,29 @@ pub enum Msg {
     Shop(ShopActivity),
     /// What has happened on a connection of the psql that `i` has opened.
     Psql(ConnectionId, PsqlEvent),
+    /// The result of an experiment, or of saving its baseline.
+    Tested(QueryRun, Result<(), TestFailure>),
+    /// The `verify` of `Effect::Verify` may start. Its message is that command.
+    VerifyDue,
+    /// An operation ended.
+    Done(OpId, OpOutcome),
+    /// An event from the clients of the group with this number; without this wrapper it is from the first group's.
+    Of(usize, Box<Self>),
+}
+
+/// Something that happened. Recordings store it, so its names are part of their format.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Msg {
+    /// The lab starts.
+    Open(Box<LabConfig>),
+    /// A command, and where it came from.
+    Command(Command, CommandOrigin),
+    /// A key or command for the lesson.
+    Play(Playback),
+    /// The learner resumes the lesson where they left it in an earlier lab.
+    Resume(Box<Bookmark>),
+    /// The lesson's file has been saved.
+    Revise(Box<Revision>),
     /// The user has opened a shell on a node. What is done there shows only in the samples.
     ShellOpened,
     /// During a task with a test, a command in a shell has begun or ended. The node is one where a command is running now.
@@ -439,18 +452,70 @@ pub enum Msg {
     ShellTyping,
     /// A shell's command or input has turned `synchronous_commit` off.
     ShellSkipsFlush,
-    /// The result of an experiment, or of saving its baseline.
-    Tested(QueryRun, Result<(), TestFailure>),
-    /// An operation ended.
-    Done(OpId, OpOutcome),
-    /// A message from the clients of the group with this number; without this wrapper it is from the first group's.
-    Of(usize, Box<Msg>),
     /// Time passes.
     Tick,
     /// replab itself was stalled for this many milliseconds: stopped by a signal, or without CPU time.
     Stalled(u64),
     /// The machine was asleep for so many milliseconds, which the lab's clock doesn't count. Due dates do.
     Slept(u64),
+
+    // `Event` describes the rest.
+    Observed(Observation),
+    Tried(Vec<IdRange>),
+    CommitLevel(CommitLevel),
+    Wrote(Vec<(IdRange, Ack)>),
+    Marked(WriteId),
+    Found(WriteId, NodeName, Option<bool>),
+    Pulse(WriterPulse),
+    Reads(ReadPulse),
+    Phase(Option<NodeName>, String),
+    Reached(OpId, Milestone),
+    Probed(NodeName, Probe),
+    FirstAck(NodeName),
+    SessionEnded(NodeName, String),
+    OtherSlots(NodeName, OtherSlots),
+    Watched(OpId, Vec<(NodeName, WatchAnswer)>),
+    WatchRead(Stamp, Vec<NodeName>),
+    RowsChecked([GroupName; 2], CheckProgress),
+    Graded(Trial, Grade, String),
+    Queried(QueryRun, Result<String, String>),
+    Shop(ShopActivity),
+    Psql(ConnectionId, PsqlEvent),
+    Tested(QueryRun, Result<(), TestFailure>),
+    Done(OpId, OpOutcome),
+    Of(usize, Box<Msg>),
+}
+
+impl From<Event> for Msg {
+    fn from(event: Event) -> Self {
+        match event {
+            Event::Observed(observation) => Self::Observed(observation),
+            Event::Tried(ids) => Self::Tried(ids),
+            Event::CommitLevel(level) => Self::CommitLevel(level),
+            Event::Wrote(answers) => Self::Wrote(answers),
+            Event::Marked(id) => Self::Marked(id),
+            Event::Found(id, node, is_found) => Self::Found(id, node, is_found),
+            Event::Pulse(pulse) => Self::Pulse(pulse),
+            Event::Reads(pulse) => Self::Reads(pulse),
+            Event::Phase(node, text) => Self::Phase(node, text),
+            Event::Reached(op, milestone) => Self::Reached(op, milestone),
+            Event::Probed(node, probe) => Self::Probed(node, probe),
+            Event::FirstAck(node) => Self::FirstAck(node),
+            Event::SessionEnded(session, why) => Self::SessionEnded(session, why),
+            Event::OtherSlots(node, slots) => Self::OtherSlots(node, slots),
+            Event::Watched(op, answers) => Self::Watched(op, answers),
+            Event::WatchRead(asked_at, nodes) => Self::WatchRead(asked_at, nodes),
+            Event::RowsChecked(sides, progress) => Self::RowsChecked(sides, progress),
+            Event::Graded(trial, grade, why) => Self::Graded(trial, grade, why),
+            Event::Queried(run, answer) => Self::Queried(run, answer),
+            Event::Shop(activity) => Self::Shop(activity),
+            Event::Psql(connection, event) => Self::Psql(connection, event),
+            Event::Tested(run, result) => Self::Tested(run, result),
+            Event::VerifyDue => Self::Command(Command::VERIFY, CommandOrigin::Lab),
+            Event::Done(op, outcome) => Self::Done(op, outcome),
+            Event::Of(group, event) => Self::Of(group, Box::new((*event).into())),
+        }
+    }
 }
 
 impl Msg {

@@ -4,6 +4,5 @@ pub(crate) mod group;
 pub(crate) mod initial_state;
 mod journal;
 pub mod lab;
-mod lesson;
 pub(crate) mod operations;
 pub(crate) mod shared;

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::Stamp;
 use crate::vocabulary::terms::worded;
 
+mod shown;
 mod table;
 
 pub use table::Symptom;

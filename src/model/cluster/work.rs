@@ -27,6 +27,8 @@ pub mod shop;
 pub mod stale_share;
 pub(crate) mod timeline_writes;
 pub mod trace;
+pub mod trace_report;
+pub mod trace_wording;
 pub mod verdict;
 pub(crate) mod write_results;
 pub(crate) mod writer;

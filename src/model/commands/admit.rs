@@ -26,7 +26,7 @@ pub fn check_admission(model: Model, command: &Command) -> ValidationResult {
 
 /// Whether the lesson's task lets the learner run the command.
 pub fn check_task_allows(shared: &Shared, command: &Command) -> ValidationResult {
-    shared.why_task_refuses(command).map_or(Ok(()), Err)
+    shared.lesson.why_task_refuses(command).map_or(Ok(()), Err)
 }
 
 /// What the user should know before confirming the command.

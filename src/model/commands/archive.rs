@@ -11,43 +11,44 @@ use crate::commands::handler::{CommandHandler, Completed, Started, ValidationRes
 use crate::vocabulary::text::{format_bytes, joined};
 use crate::{Fault, Model, ModelMut, Node, NodeName};
 
-impl ArchiveCommand {
-    /// What a DBA would type; see `Command::example`.
-    pub(super) fn example(&self, primary: &str) -> Option<String> {
-        const COPY: &str = "test ! -f /archive/%f && cp %p /archive/%f";
-        const OR_EQUAL: &str = " || cmp %p /archive/%f";
-        let set_command = |name: &str, value: &str| format!("ALTER SYSTEM SET {name} = '{value}';");
-        Some(match self {
-            Self::Status => format!("on {primary}: `SELECT * FROM pg_stat_archiver;`"),
-            Self::Mode(ArchiveMode::Off) => {
-                "on each server: `ALTER SYSTEM SET archive_mode = off;` Then restart".to_owned()
-            }
-            Self::Mode(mode) => {
-                let or_equal = if *mode == ArchiveMode::Always { OR_EQUAL } else { "" };
-                let set_archive_command = set_command("archive_command", &format!("{COPY}{or_equal}"));
-                format!("on each server: `ALTER SYSTEM SET archive_mode = {mode}; {set_archive_command}` Then restart")
-            }
-            Self::Fetch(node, false) => {
-                format!(
-                    "on {node}: `{} SELECT pg_reload_conf();`",
-                    set_command("restore_command", "")
-                )
-            }
-            Self::Fail(node) => format!(
-                "on {}: `{} SELECT pg_reload_conf();`",
-                node.as_ref().map_or(primary, NodeName::as_str),
-                set_command("archive_command", "false")
-            ),
-            Self::Lose(segment) => {
-                format!(
-                    "in the archive: `rm {}`",
-                    segment.map_or_else(|| "SEGMENT".to_owned(), |s| s.to_string())
-                )
-            }
-            Self::HealNode(node) => format!("on {node}: fix `archive_command`, then `SELECT pg_reload_conf();`"),
-            Self::Switch | Self::Fetch(_, true) | Self::HealSegment(_) | Self::Limit(_) => return None,
-        })
-    }
+/// What a DBA would type; see `Command::example`.
+pub(super) fn example(command: &ArchiveCommand, primary: &str) -> Option<String> {
+    const COPY: &str = "test ! -f /archive/%f && cp %p /archive/%f";
+    const OR_EQUAL: &str = " || cmp %p /archive/%f";
+    let set_command = |name: &str, value: &str| format!("ALTER SYSTEM SET {name} = '{value}';");
+    Some(match command {
+        ArchiveCommand::Status => format!("on {primary}: `SELECT * FROM pg_stat_archiver;`"),
+        ArchiveCommand::Mode(ArchiveMode::Off) => {
+            "on each server: `ALTER SYSTEM SET archive_mode = off;` Then restart".to_owned()
+        }
+        ArchiveCommand::Mode(mode) => {
+            let or_equal = if *mode == ArchiveMode::Always { OR_EQUAL } else { "" };
+            let set_archive_command = set_command("archive_command", &format!("{COPY}{or_equal}"));
+            format!("on each server: `ALTER SYSTEM SET archive_mode = {mode}; {set_archive_command}` Then restart")
+        }
+        ArchiveCommand::Fetch(node, false) => {
+            format!(
+                "on {node}: `{} SELECT pg_reload_conf();`",
+                set_command("restore_command", "")
+            )
+        }
+        ArchiveCommand::Fail(node) => format!(
+            "on {}: `{} SELECT pg_reload_conf();`",
+            node.as_ref().map_or(primary, NodeName::as_str),
+            set_command("archive_command", "false")
+        ),
+        ArchiveCommand::Lose(segment) => {
+            format!(
+                "in the archive: `rm {}`",
+                segment.map_or_else(|| "SEGMENT".to_owned(), |s| s.to_string())
+            )
+        }
+        ArchiveCommand::HealNode(node) => format!("on {node}: fix `archive_command`, then `SELECT pg_reload_conf();`"),
+        ArchiveCommand::Switch
+        | ArchiveCommand::Fetch(_, true)
+        | ArchiveCommand::HealSegment(_)
+        | ArchiveCommand::Limit(_) => return None,
+    })
 }
 
 impl CommandHandler for ArchiveCommand {

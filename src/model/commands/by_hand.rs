@@ -6,6 +6,8 @@ use crate::cluster::command::{
     RuleCommand, ShellLine,
 };
 use crate::cluster::log::known_errors::REPLICATION_ROLE;
+use crate::commands::handler::managed;
+use crate::commands::patroni;
 use crate::{Model, NodeName};
 
 const RELOAD: &str = "SELECT pg_reload_conf()";
@@ -50,61 +52,59 @@ impl ByHand {
     }
 }
 
-impl Command {
-    /// The real commands with the same effect; None if it can't be done in the lab's shells.
-    #[expect(clippy::wildcard_enum_match_arm, reason = "the others have examples")]
-    pub fn by_hand(&self, model: Model) -> Option<ByHand> {
-        let (group, command) = self.split_group();
-        let primary = match group {
-            Some(group) => model.shared.primaries.get(group),
-            None => model.primary.as_ref(),
-        };
-        let typed = |(line, effect)| ByHand {
-            lines: vec![line],
-            statements: Vec::new(),
-            effect,
-        };
-        if let Some(managed) = model.managed(command) {
-            return managed.by_hand(model).map(typed);
-        }
+/// The real commands with the same effect; None if it can't be done in the lab's shells.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the others have examples")]
+pub fn by_hand(command: &Command, model: Model) -> Option<ByHand> {
+    let (group, command) = command.split_group();
+    let primary = match group {
+        Some(group) => model.shared.primaries.get(group),
+        None => model.primary.as_ref(),
+    };
+    let typed = |(line, effect)| ByHand {
+        lines: vec![line],
+        statements: Vec::new(),
+        effect,
+    };
+    if let Some(managed) = managed(&model, command) {
+        return managed.by_hand(model).map(typed);
+    }
 
-        match command {
-            Self::Patroni(command) => command.by_hand(model).map(typed),
-            Self::Rule(command) => Some(rule(command, primary?)),
-            Self::Node(command) => node(command),
-            Self::Handover(HandoverCommand::Promote(node)) => Some(ByHand::sql(
-                node,
-                &["SELECT pg_promote()"],
-                format!("{node} is a primary"),
-            )),
-            Self::Handover(HandoverCommand::Fence(node)) => power(PowerAction::Kill, node),
-            Self::Member(MemberCommand::Follow { standby, upstream }) => Some(follow(standby, upstream)),
-            Self::Member(MemberCommand::Rejoin { node, method }) if *method != Some(RejoinMethod::Rebuild) => {
-                Some(rewind(node, primary?, model))
-            }
-            Self::Restore(RestoreCommand::Backup { name, from }) => {
-                let name = name.clone().or_else(|| model.recovery.next_backup_name())?;
-                let script = format!("pg_basebackup -D $BACKUPS/{name} --checkpoint=fast");
-                Some(ByHand::one_line(
-                    from.as_ref().or(primary)?,
-                    script,
-                    format!("the backup {name} is complete"),
-                ))
-            }
-            Self::Archive(ArchiveCommand::Switch) => {
-                let effect = "the current segment is in the archive".to_owned();
-                Some(ByHand::sql(primary?, &["SELECT pg_switch_wal()"], effect))
-            }
-            Self::Archive(ArchiveCommand::Fetch(node, true)) => {
-                let script = psql(&["ALTER SYSTEM SET restore_command = 'cp $ARCHIVE/%f %p'", RELOAD]);
-                Some(ByHand::one_line(
-                    node,
-                    script,
-                    format!("{node} has loaded a restore_command"),
-                ))
-            }
-            _ => None,
+    match command {
+        Command::Patroni(command) => patroni::by_hand(command, model).map(typed),
+        Command::Rule(command) => Some(rule(command, primary?)),
+        Command::Node(command) => node(command),
+        Command::Handover(HandoverCommand::Promote(node)) => Some(ByHand::sql(
+            node,
+            &["SELECT pg_promote()"],
+            format!("{node} is a primary"),
+        )),
+        Command::Handover(HandoverCommand::Fence(node)) => power(PowerAction::Kill, node),
+        Command::Member(MemberCommand::Follow { standby, upstream }) => Some(follow(standby, upstream)),
+        Command::Member(MemberCommand::Rejoin { node, method }) if *method != Some(RejoinMethod::Rebuild) => {
+            Some(rewind(node, primary?, model))
         }
+        Command::Restore(RestoreCommand::Backup { name, from }) => {
+            let name = name.clone().or_else(|| model.recovery.next_backup_name())?;
+            let script = format!("pg_basebackup -D $BACKUPS/{name} --checkpoint=fast");
+            Some(ByHand::one_line(
+                from.as_ref().or(primary)?,
+                script,
+                format!("the backup {name} is complete"),
+            ))
+        }
+        Command::Archive(ArchiveCommand::Switch) => {
+            let effect = "the current segment is in the archive".to_owned();
+            Some(ByHand::sql(primary?, &["SELECT pg_switch_wal()"], effect))
+        }
+        Command::Archive(ArchiveCommand::Fetch(node, true)) => {
+            let script = psql(&["ALTER SYSTEM SET restore_command = 'cp $ARCHIVE/%f %p'", RELOAD]);
+            Some(ByHand::one_line(
+                node,
+                script,
+                format!("{node} has loaded a restore_command"),
+            ))
+        }
+        _ => None,
     }
 }
 

@@ -13,52 +13,53 @@ use crate::cluster::restore::target::{RestoreRequest, Target, TargetTimeline};
 use crate::cluster::work::comparison::ComparisonSubject;
 use crate::cluster::work::exam::Trial;
 use crate::cluster::work::readers::ReadRoute;
+use crate::commands::handler::managed;
+use crate::commands::shared_rows::table_name;
+use crate::commands::{archive, patroni};
 use crate::{Model, NodeName};
 
-impl Command {
-    /// How to do it on servers of one's own, such as "on p: `iptables ...`". None if only a lab can do it, or if
-    /// [`Self::by_hand`] says how.
-    pub fn example(&self, model: Model) -> Option<String> {
-        let (group, command) = self.split_group();
-        let primary = match group {
-            Some(group) => model.shared.primaries.get(group),
-            None => model.primary.as_ref(),
-        };
-        let primary = primary.map_or("the primary", NodeName::as_str);
+/// How to do it on servers of one's own, such as "on p: `iptables ...`". None if only a lab can do it, or if
+/// [`Command::by_hand`] says how.
+pub fn example(command: &Command, model: Model) -> Option<String> {
+    let (group, command) = command.split_group();
+    let primary = match group {
+        Some(group) => model.shared.primaries.get(group),
+        None => model.primary.as_ref(),
+    };
+    let primary = primary.map_or("the primary", NodeName::as_str);
 
-        if let Some(managed) = model.managed(command) {
-            return managed.example();
-        }
+    if let Some(managed) = managed(&model, command) {
+        return managed.example();
+    }
 
-        match command {
-            Self::Patroni(command) => command.example(),
-            Self::Workload(command) => Some(workload(command)),
-            Self::Node(command) => node(command),
-            Self::Handover(command) => handover(command, primary),
-            Self::Member(command) => member(command, model, primary),
-            Self::Restore(command) => restore(command, primary),
-            Self::Link(command) => link(command, model),
-            Self::Watch(WatchCommand::Query(_)) => {
-                Some("in psql on each server: the query, then `\\watch 1`".to_owned())
-            }
-            Self::Watch(WatchCommand::Off) => Some("in psql: Ctrl-C ends `\\watch`".to_owned()),
-            Self::Archive(command) => command.example(primary),
-            Self::SharedRows(command) => shared_rows(command),
-            Self::Subscriptions(command) => subscriptions(command),
-            Self::Compare(CompareCommand(subject)) => Some(comparison(*subject).to_owned()),
-            Self::Exam(ExamCommand(Trial::Switchover, _)) => Some(format!(
-                "on {primary}: `pg_ctl stop`, on a standby: `SELECT pg_promote();` Watch your application"
-            )),
-            Self::Exam(ExamCommand(trial, _)) => Some(format!(
-                "on a test cluster, watch your application while {}",
-                trial.description()
-            )),
-            Self::Trace(_) => Some(format!(
-                "on {primary}: `SELECT write_lag, flush_lag, replay_lag FROM pg_stat_replication;`"
-            )),
-            Self::Lab(command) => lab(command),
-            Self::Rule(_) | Self::Region(_) | Self::Shell(_) | Self::Why(_) | Self::Aimed(_) => None,
+    match command {
+        Command::Patroni(command) => patroni::example(command),
+        Command::Workload(command) => Some(workload(command)),
+        Command::Node(command) => node(command),
+        Command::Handover(command) => handover(command, primary),
+        Command::Member(command) => member(command, model, primary),
+        Command::Restore(command) => restore(command, primary),
+        Command::Link(command) => link(command, model),
+        Command::Watch(WatchCommand::Query(_)) => {
+            Some("in psql on each server: the query, then `\\watch 1`".to_owned())
         }
+        Command::Watch(WatchCommand::Off) => Some("in psql: Ctrl-C ends `\\watch`".to_owned()),
+        Command::Archive(command) => archive::example(command, primary),
+        Command::SharedRows(command) => shared_rows(command),
+        Command::Subscriptions(command) => subscriptions(command),
+        Command::Compare(CompareCommand(subject)) => Some(comparison(*subject).to_owned()),
+        Command::Exam(ExamCommand(Trial::Switchover, _)) => Some(format!(
+            "on {primary}: `pg_ctl stop`, on a standby: `SELECT pg_promote();` Watch your application"
+        )),
+        Command::Exam(ExamCommand(trial, _)) => Some(format!(
+            "on a test cluster, watch your application while {}",
+            trial.description()
+        )),
+        Command::Trace(_) => Some(format!(
+            "on {primary}: `SELECT write_lag, flush_lag, replay_lag FROM pg_stat_replication;`"
+        )),
+        Command::Lab(command) => cluster(command),
+        Command::Rule(_) | Command::Region(_) | Command::Shell(_) | Command::Why(_) | Command::Aimed(_) => None,
     }
 }
 
@@ -235,7 +236,7 @@ fn link(command: &LinkCommand, model: Model) -> Option<String> {
 }
 
 fn shared_rows(command: &SharedRowsCommand) -> Option<String> {
-    let table = command.table_name();
+    let table = table_name(&command);
     Some(match command {
         SharedRowsCommand::Diff { sides: [a, b], .. } => {
             let table = if table.contains([' ', ',']) { "..." } else { table };
@@ -284,7 +285,7 @@ fn comparison(subject: ComparisonSubject) -> &'static str {
     }
 }
 
-fn lab(command: &LabCommand) -> Option<String> {
+fn cluster(command: &LabCommand) -> Option<String> {
     Some(match command {
         LabCommand::Sql(sql) => format!("on {}: `{}`", sql.node, sql.text),
         LabCommand::Verify => "on each server: `SELECT` the keys that your clients saw committed".to_owned(),

@@ -7,6 +7,7 @@ use crate::cluster::command::{Command, CommandOrigin};
 use crate::cluster::journal::Tone;
 use crate::cluster::messages::{Effect, OpOutput};
 use crate::commands::patroni::managed::ManagedCommand;
+use crate::commands::patroni::managed::under_patroni;
 use crate::vocabulary::sentences::Sentences;
 use crate::{Group, Model, ModelMut, Op, OpId};
 
@@ -98,18 +99,16 @@ impl<'a> Deref for Handler<'a> {
 
 /// The handler of the command's family, unless the command works differently under this group's Patroni.
 pub(crate) fn handler_of<'a>(group: &Group, command: &'a Command) -> Handler<'a> {
-    match group.managed(command) {
+    match managed(&group, command) {
         Some(managed) => Handler::Managed(managed),
         None => Handler::Family(family_of(command)),
     }
 }
 
-impl Group {
-    /// The command as it works under this group's Patroni; None if there is none, or if that makes no difference.
-    pub(crate) fn managed(&self, command: &Command) -> Option<ManagedCommand> {
-        self.patroni.as_ref()?;
-        command.under_patroni()
-    }
+/// The command as it works under this group's Patroni; None if there is none, or if that makes no difference.
+pub(crate) fn managed(group: &Group, command: &Command) -> Option<ManagedCommand> {
+    group.patroni.as_ref()?;
+    under_patroni(&command)
 }
 
 /// A command that names its group has the handler of the command inside.

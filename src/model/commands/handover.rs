@@ -1,6 +1,7 @@
 //! Promotion, switchover, failover and fencing. `failover/poll_standbys` continues a failover once the standbys have
 //! answered.
 
+use crate::Diagnoser;
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{CommandOrigin, HandoverCommand, PowerAction, PrimaryEffect};
 use crate::cluster::failover::detector::{AutoFailover, FailoverCause};
@@ -56,7 +57,7 @@ impl CommandHandler for HandoverCommand {
             }
             Self::Failover { .. } => model
                 .primary_node()
-                .map_or_default(|primary| model.warn_of_failover_from(primary)),
+                .map_or_default(|primary| Diagnoser(model).warn_of_failover_from(primary)),
             Self::Switchover(_) | Self::AutoFailover(_) => String::new(),
         }
     }
@@ -240,7 +241,7 @@ fn advice_to_resume_streaming(model: Model, node: &Node, from: &NodeName) -> Str
         return format!("{name} is catching up from the archive: wait until it is streaming");
     }
     if model.standby_status(node).link == LinkStatus::Forked || model.slot_of(node).is_some_and(|slot| slot.is_lost()) {
-        return model.suggest_rejoin(name, "makes it stream again");
+        return Diagnoser(model).suggest_rejoin(name, "makes it stream again");
     }
 
     format!("`why {name}` shows the cause and the next step")
@@ -422,7 +423,7 @@ fn describe_fence(model: Model, name: &NodeName) -> String {
         [] => format!("{name} is fenced: no primary is running"),
         [only] => format!(
             "{name} is fenced: {only} is the only running primary. {}",
-            model.suggest_rejoin(name, "brings it back")
+            Diagnoser(model).suggest_rejoin(name, "brings it back")
         ),
         several => format!("{name} is fenced; {} are still primaries", several.join(" and ")),
     }

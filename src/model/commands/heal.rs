@@ -1,6 +1,7 @@
 //! `heal` without arguments, for one group after the other. It repairs each fault by its own command, and never creates
 //! a primary.
 
+use crate::Diagnoser;
 use crate::cluster::command::action::Action;
 use crate::cluster::command::patroni::repair_command;
 use crate::cluster::command::{ArchiveCommand, Command, CommandOrigin, NodeCommand, PowerAction};
@@ -33,16 +34,16 @@ fn repair_of(model: Model, fault: &Fault) -> Option<Result<Command, String>> {
         Fault::ArchiveFails(n) if model.pending_start_of(n).is_some_and(|c| c.facts().is_rejoin()) => return None,
         Fault::ArchiveFails(n) => Ok(ArchiveCommand::HealNode(n.clone()).into()),
         Fault::SegmentLost(segment) => Ok(ArchiveCommand::HealSegment(*segment).into()),
-        Fault::Frozen(n) => Ok(PowerAction::Thaw.command_for(n.clone())),
-        Fault::Down(n) if model.is_restored_copy(n) => Ok(PowerAction::Start.command_for(n.clone())),
+        Fault::Frozen(n) => Ok(Command::power(PowerAction::Thaw, n.clone())),
+        Fault::Down(n) if model.is_restored_copy(n) => Ok(Command::power(PowerAction::Start, n.clone())),
         Fault::Rival(n) => Err(format!(
             "{n} remains a second primary: `why {n}` shows how to keep either, and what that discards"
         )),
-        Fault::Down(n) if !model.restarts_as_standby(n) && model.primary.as_ref() != Some(n) => {
+        Fault::Down(n) if !restarts_as_standby(&model, n) && model.primary.as_ref() != Some(n) => {
             Err(why_not_started(model, model.node(n)?))
         }
         Fault::Down(n) | Fault::ReplayStopped(n, _)
-            if model.restarts_as_standby(n) && model.node(n)?.promotes_at_recovery_target() =>
+            if restarts_as_standby(&model, n) && model.node(n)?.promotes_at_recovery_target() =>
         {
             Err(format!(
                 "{n} was not started: with recovery_target_action = promote it may become a second primary"
@@ -59,12 +60,12 @@ fn repair_of(model: Model, fault: &Fault) -> Option<Result<Command, String>> {
         Fault::AtRecoveryTarget(_) | Fault::Link(_) | Fault::Isolated(_) | Fault::CutOff(_) => return None,
         // A setting is too low: resumed or started, it would stop again.
         Fault::ReplayPaused(n) | Fault::Down(n)
-            if model.restarts_as_standby(n) && model.has_setting_below_primary(n) =>
+            if restarts_as_standby(&model, n) && has_setting_below_primary(&model, n) =>
         {
             raise(n)
         }
         Fault::ReplayPaused(n) => Ok(NodeCommand::ResumeReplay(n.clone()).into()),
-        Fault::Down(n) => Ok(PowerAction::Start.command_for(n.clone())),
+        Fault::Down(n) => Ok(Command::power(PowerAction::Start, n.clone())),
     })
 }
 
@@ -76,7 +77,7 @@ fn why_not_started(model: Model, node: &Node) -> String {
     } else if node.is_primary() {
         format!(
             "{name} stays down: it was a primary, and starting it would create a second one; {}",
-            model.suggest_rejoin(name, "makes it a standby")
+            Diagnoser(model).suggest_rejoin(name, "makes it a standby")
         )
     } else {
         format!("{name} stays down: it has never responded, so it might start as a second primary")
@@ -158,7 +159,7 @@ fn report_orphaned_standbys(model: &mut ModelMut) {
             && model.view().pending_start_of(name).is_none()
             && model
                 .node(name)
-                .is_some_and(|n| n.is_down() && !model.restarts_as_standby(name))
+                .is_some_and(|n| n.is_down() && !restarts_as_standby(&model, name))
     };
     let is_rejoining = |name: &NodeName| model.view().pending_start_of(name).is_some();
 
@@ -181,20 +182,21 @@ fn report_orphaned_standbys(model: &mut ModelMut) {
     }
 }
 
-impl Group {
-    fn has_setting_below_primary(&self, name: &NodeName) -> bool {
-        self.node(name).is_some_and(|n| !self.setting_shortfalls(n).is_empty())
-    }
+fn has_setting_below_primary(group: &Group, name: &NodeName) -> bool {
+    group
+        .node(name)
+        .is_some_and(|n| !group.setting_shortfalls(n).is_empty())
+}
 
-    /// Whether a node that is down rejoins as a standby when started: it was one at its last sample.
-    fn restarts_as_standby(&self, name: &NodeName) -> bool {
-        self.node(name).is_some_and(Node::is_standby)
-    }
+/// Whether a node that is down rejoins as a standby when started: it was one at its last sample.
+fn restarts_as_standby(group: &Group, name: &NodeName) -> bool {
+    group.node(name).is_some_and(Node::is_standby)
 }
 
 /// A problem of the lab that no command in progress explains.
 fn describe_remaining_problem(model: Model) -> Option<String> {
     let remains = |problem: &Finding| problem.symptom != Symptom::Empty && !matches!(problem.cause, Cause::Command(_));
-    let own = model.problems().into_iter().find(remains);
-    own.map(|problem| problem.summary()).or(model.first_problem_badge())
+    let own = Diagnoser(model).problems().into_iter().find(remains);
+    own.map(|problem| problem.summary())
+        .or(Diagnoser(model).first_problem_badge())
 }

@@ -60,7 +60,7 @@ impl CommandHandler for LabCommand {
             ),
             Self::Reset => Action::Reset(model.shared.topology.clone()),
             Self::Sql(sql) => {
-                let owner = model.shared.owner_of_sql(&sql, origin);
+                let owner = model.shared.lesson.owner_of_sql(&sql, origin);
                 if owner == CommandOrigin::Script
                     && let Some(name) = &sql.session
                     && model.shared.is_session_of_user(name)
@@ -82,7 +82,7 @@ impl CommandHandler for LabCommand {
                     sql,
                     opens,
                     reports_session_end: !is_end_known,
-                    rights: model.shared.sql_rights(owner),
+                    rights: model.shared.lesson.sql_rights(owner),
                     is_watched: origin == CommandOrigin::User,
                 }
             }
@@ -100,7 +100,7 @@ impl CommandHandler for LabCommand {
             Self::Sql(sql) => {
                 model.record_statement(id, op, sql);
                 if let Some(session) = &sql.session {
-                    let owner = model.shared.owner_of_sql(sql, op.origin);
+                    let owner = model.shared.lesson.owner_of_sql(sql, op.origin);
                     model.shared.statement_started(session, &sql.node, id, owner);
                 }
             }
@@ -174,11 +174,11 @@ impl CommandHandler for LabCommand {
 
 /// What gives a statement from this origin the rights of a superuser; empty if it has them.
 fn advice_on_missing_rights(model: Model, origin: CommandOrigin) -> &'static str {
-    let has_consent = model.shared.lesson().is_some_and(|lesson| lesson.has_consent);
-    match model.shared.sql_rights(origin) {
+    let has_consent = model.shared.lesson.has_consent;
+    match model.shared.lesson.sql_rights(origin) {
         SqlRights::Superuser => "",
         // A lesson may show this error on purpose.
-        SqlRights::Lesson if model.shared.expects_sql_error() => "",
+        SqlRights::Lesson if model.shared.lesson.expects_sql_error => "",
         SqlRights::Lesson => "; a lesson's own SQL never runs as a superuser: use `shell NODE psql -c ...`",
         SqlRights::Learner if has_consent => "; as in the student's copy, only the shell's psql is a superuser",
         SqlRights::Learner => "; in this lesson file, superuser SQL needs --allow-shell",

@@ -1,6 +1,7 @@
 //! Members of the cluster: the commands that repoint, rejoin, add and remove a node. `follow` and `rejoin` have the
 //! checks and reports of those two commands.
 
+use crate::Diagnoser;
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{CommandOrigin, MemberCommand};
 use crate::cluster::failover::wal_counts;
@@ -14,6 +15,7 @@ use crate::commands::checks::{
     require_member, require_no_pending_start, require_node, require_primary, require_running, require_unused_name,
 };
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::diagnosis::repairs::saving::after_dump_of;
 use crate::vocabulary::sentences::Sentences;
 use crate::{Model, ModelMut, Node, NodeName, Op, OpId};
 
@@ -45,7 +47,9 @@ impl CommandHandler for MemberCommand {
             Self::Rejoin { node, .. } => rejoin::confirmation_warning(model, node),
             Self::Remove(n) => format!(
                 "{n} will be removed with all its data. {}This can't be undone.",
-                model.warn_of_discard(n).map_or_default(|warning| warning + " ")
+                Diagnoser(model)
+                    .warn_of_discard(n)
+                    .map_or_default(|warning| warning + " ")
             ),
             Self::Follow { .. } | Self::FollowAll(_) | Self::Add { .. } | Self::AddFresh(_) | Self::AddEmpty(_) => {
                 String::new()
@@ -63,7 +67,7 @@ impl CommandHandler for MemberCommand {
             },
             Self::Rejoin { node, method } => {
                 let view = model.view();
-                let source = view.primary_to_follow().ok_or("there is no primary")?;
+                let source = Diagnoser(view).primary_to_follow().ok_or("there is no primary")?;
                 let wal = view.wal_work(view.group.node(&node), Some(source));
                 let source = source.name.clone();
                 Action::Rejoin {
@@ -87,7 +91,7 @@ impl CommandHandler for MemberCommand {
             },
         };
         Ok(Started::Work(match self {
-            Self::Rejoin { node, .. } | Self::Remove(node) => model.after_dump_of(node, action),
+            Self::Rejoin { node, .. } | Self::Remove(node) => after_dump_of(model, node, action),
             Self::Follow { .. } | Self::FollowAll(_) | Self::Add { .. } | Self::AddFresh(_) | Self::AddEmpty(_) => {
                 action
             }

@@ -245,7 +245,7 @@ pub(crate) fn start_admitted_command(
     model.shared.claim_op_id(id);
 
     // Of a statement that a lesson repeats, the journal has the first try and the last answer.
-    let is_retry = origin == CommandOrigin::Script && model.shared.is_retrying_statement();
+    let is_retry = origin == CommandOrigin::Script && model.shared.lesson.is_retrying_statement;
     let entry = if is_retry {
         model.shared.journal.last_of_kind(&EntryKind::Command(command.clone()))
     } else {

@@ -1,5 +1,6 @@
 //! Commands that change roles consult the findings before they stop anything.
 
+use crate::Diagnoser;
 use crate::cluster::command::action::Action;
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::nodes::inspection::WaitKind;
@@ -19,7 +20,7 @@ pub(super) fn require_stoppable<'a>(model: Model<'a>, primary: &'a Node) -> Vali
     }
 
     let hangs = |finding: &Finding| matches!(finding.cause, Cause::Wait(wait) if wait.kind == WaitKind::ArchiveCommand);
-    if model.findings_of(primary).iter().any(hangs) {
+    if Diagnoser(model).findings_of(primary).iter().any(hangs) {
         let name = &primary.name;
         return Err(format!(
             "{name}'s archive_command is hanging, and its shutdown would wait for that while nobody can write; `why \
@@ -37,9 +38,9 @@ pub(super) fn require_usable_source<'a>(model: Model<'a>, primary: &'a Node) -> 
 
     let is_unusable = |finding: &Finding| {
         finding.symptom == Symptom::Stopping
-            || (finding.symptom == Symptom::NoAnswer && model.has_lasted(finding, LONG_SILENCE_MS))
+            || (finding.symptom == Symptom::NoAnswer && Diagnoser(model).has_lasted(finding, LONG_SILENCE_MS))
     };
-    match model.findings_of(primary).into_iter().find(is_unusable) {
+    match Diagnoser(model).findings_of(primary).into_iter().find(is_unusable) {
         Some(finding) => Err(format!(
             "{}, so no node can follow it now; `why {}` shows the next step",
             finding.summary(),
@@ -54,7 +55,7 @@ pub(super) fn require_usable_source<'a>(model: Model<'a>, primary: &'a Node) -> 
 pub(super) fn protect_old_primary(model: Model, old: &NodeName, switchover: Action) -> Action {
     let inspections = model.node(old).and_then(Node::inspections);
     let has_error = inspections.is_some_and(|inspections| !inspections.last.config_errors.is_empty());
-    if has_error && model.shared.script.is_none() {
+    if has_error && !model.shared.lesson.is_playing {
         Action::IfFilesAreValid(old.clone(), Box::new(switchover))
     } else {
         switchover
@@ -87,7 +88,7 @@ pub(super) fn warn_before_switchover(model: &mut ModelMut, candidate: &NodeName)
         }
     };
     let describe = |finding: &Finding| {
-        let diagnosis = model.view().diagnose(finding);
+        let diagnosis = Diagnoser(model.view()).diagnose(finding);
         Some(format!(
             "{}. {} {}",
             diagnosis.summary,
@@ -96,7 +97,7 @@ pub(super) fn warn_before_switchover(model: &mut ModelMut, candidate: &NodeName)
         ))
     };
 
-    let texts: Vec<String> = model.view().findings().iter().filter_map(describe).collect();
+    let texts: Vec<String> = Diagnoser(model.view()).findings().iter().filter_map(describe).collect();
     for text in texts {
         model.log(EntryKind::RiskyRoleChange, Tone::Warn, text);
     }

@@ -6,38 +6,40 @@ use crate::cluster::nodes::topology::GroupName;
 use crate::cluster::state::lab::route_effects;
 use crate::commands::admit::check_admission;
 use crate::commands::requests::{self, Accepted};
-use crate::{Group, Lab, Model, ModelMut, NodeName, OpId};
+use crate::{Cluster, Group, Model, ModelMut, NodeName, OpId};
 
 /// The groups that a command is for, and the command without the group's name. The error says what is missing.
-fn target_groups<'a>(lab: &Lab, command: &'a Command) -> Result<(Vec<usize>, &'a Command), String> {
+fn target_groups<'a>(cluster: &Cluster, command: &'a Command) -> Result<(Vec<usize>, &'a Command), String> {
     let (group, command) = command.split_group();
     if let Some(name) = group {
-        let number = lab
+        let number = cluster
             .group_index_by_name(name)
-            .ok_or_else(|| unknown_group_message(lab, name))?;
+            .ok_or_else(|| unknown_group_message(cluster, name))?;
         return Ok((vec![number], command));
     }
 
     let facts = command.facts();
     let groups = match facts.scope {
         CommandScope::Lab => vec![0],
-        CommandScope::EachGroup => (0..lab.group_count()).collect(),
-        CommandScope::Group if lab.group_count() == 1 => vec![0],
-        CommandScope::Group => vec![group_of_nodes(lab, &facts)?.ok_or_else(|| group_required_message(lab, command))?],
+        CommandScope::EachGroup => (0..cluster.group_count()).collect(),
+        CommandScope::Group if cluster.group_count() == 1 => vec![0],
+        CommandScope::Group => {
+            vec![group_of_nodes(cluster, &facts)?.ok_or_else(|| group_required_message(cluster, command))?]
+        }
     };
     Ok((groups, command))
 }
 
 /// The group that has all nodes that a command names; None if it names none.
-fn group_of_nodes(lab: &Lab, facts: &CommandFacts) -> Result<Option<usize>, String> {
+fn group_of_nodes(cluster: &Cluster, facts: &CommandFacts) -> Result<Option<usize>, String> {
     let mut found: Option<(usize, &NodeName)> = None;
     for name in &facts.names {
-        let group = lab
+        let group = cluster
             .group_index_of_node(name)
-            .ok_or_else(|| unknown_node_message(lab, name))?;
+            .ok_or_else(|| unknown_node_message(cluster, name))?;
         match found {
             Some((other, first)) if other != group => {
-                let mut subscriptions = lab.shared.drawn_subscriptions();
+                let mut subscriptions = cluster.shared.drawn_subscriptions();
                 if facts.crosses_groups && subscriptions.any(|status| status.uses_link_between(first, name)) {
                     continue;
                 }
@@ -52,8 +54,8 @@ fn group_of_nodes(lab: &Lab, facts: &CommandFacts) -> Result<Option<usize>, Stri
     Ok(found.map(|(group, _)| group))
 }
 
-fn unknown_node_message(lab: &Lab, name: &NodeName) -> String {
-    let names: Vec<&str> = lab
+fn unknown_node_message(cluster: &Cluster, name: &NodeName) -> String {
+    let names: Vec<&str> = cluster
         .groups
         .iter()
         .flat_map(Group::node_names)
@@ -62,17 +64,17 @@ fn unknown_node_message(lab: &Lab, name: &NodeName) -> String {
     format!("there is no node {name}; the nodes are {}", names.join(", "))
 }
 
-fn unknown_group_message(lab: &Lab, name: &GroupName) -> String {
-    let names: Vec<&str> = lab.shared.group_names.iter().map(GroupName::as_str).collect();
+fn unknown_group_message(cluster: &Cluster, name: &GroupName) -> String {
+    let names: Vec<&str> = cluster.shared.group_names.iter().map(GroupName::as_str).collect();
     if names.is_empty() {
         return format!("this lab has one group, and it has no name: leave `{name}` out");
     }
     format!("there is no group {name}; the groups are {}", names.join(", "))
 }
 
-fn group_required_message(lab: &Lab, command: &Command) -> String {
+fn group_required_message(cluster: &Cluster, command: &Command) -> String {
     let word = command.group_preposition().unwrap_or("in");
-    let choices: Vec<String> = lab
+    let choices: Vec<String> = cluster
         .shared
         .group_names
         .iter()
@@ -82,26 +84,26 @@ fn group_required_message(lab: &Lab, command: &Command) -> String {
 }
 
 /// The number of the group that a command names, by itself or through its nodes. None if it names no group of this lab.
-pub fn group_named_by(lab: &Lab, command: &Command) -> Option<usize> {
+pub fn group_named_by(cluster: &Cluster, command: &Command) -> Option<usize> {
     match command.split_group() {
-        (Some(name), _) => lab.group_index_by_name(name),
-        (None, command) => group_of_nodes(lab, &command.facts()).ok()?,
+        (Some(name), _) => cluster.group_index_by_name(name),
+        (None, command) => group_of_nodes(cluster, &command.facts()).ok()?,
     }
 }
 
 /// Whether a group that the command is for would accept it now.
-pub fn would_accept(lab: &Lab, command: &Command) -> bool {
-    target_groups(lab, command).is_ok_and(|(groups, command)| {
+pub fn would_accept(cluster: &Cluster, command: &Command) -> bool {
+    target_groups(cluster, command).is_ok_and(|(groups, command)| {
         groups
             .into_iter()
-            .any(|group| check_admission(lab.group_at(group), command).is_ok())
+            .any(|group| check_admission(cluster.group_at(group), command).is_ok())
     })
 }
 
 /// The commands that a command for a whole region stands for.
-fn commands_for_nodes(lab: &Lab, command: &Command) -> Option<Vec<Command>> {
+fn commands_for_nodes(cluster: &Cluster, command: &Command) -> Option<Vec<Command>> {
     command
-        .expand_region_to_nodes(&lab.shared.regions)
+        .expand_region_to_nodes(&cluster.shared.regions)
         .filter(|parts| !parts.is_empty())
 }
 
@@ -128,42 +130,42 @@ pub fn resolve_primary(model: Model, command: &Command) -> Result<Command, Strin
 }
 
 /// Fails if the command is for no group of this lab.
-pub(crate) fn require_target(lab: &Lab, command: &Command) -> Result<(), String> {
-    match commands_for_nodes(lab, command) {
+pub(crate) fn require_target(cluster: &Cluster, command: &Command) -> Result<(), String> {
+    match commands_for_nodes(cluster, command) {
         Some(_) => Ok(()),
-        None => target_groups(lab, command).map(drop),
+        None => target_groups(cluster, command).map(drop),
     }
 }
 
 /// Starts a command; the error says why it is refused. It counts as started if at least one group accepts it.
-pub fn request_command(lab: &mut Lab, command: Command, origin: CommandOrigin) -> Result<Accepted, String> {
-    if let Some(parts) = commands_for_nodes(lab, &command) {
-        let first_entry = lab.shared.journal.total_entries_written();
-        let accepted = combine_results(parts.into_iter().map(|part| request_command(lab, part, origin)));
-        lab.shared.journal.mark_as_parts(first_entry, &command);
+pub fn request_command(cluster: &mut Cluster, command: Command, origin: CommandOrigin) -> Result<Accepted, String> {
+    if let Some(parts) = commands_for_nodes(cluster, &command) {
+        let first_entry = cluster.shared.journal.total_entries_written();
+        let accepted = combine_results(parts.into_iter().map(|part| request_command(cluster, part, origin)));
+        cluster.shared.journal.mark_as_parts(first_entry, &command);
         return accepted;
     }
-    start_in_groups(lab, &command, |model, command| {
+    start_in_groups(cluster, &command, |model, command| {
         requests::start_or_defer_command(model, command, origin)
     })
 }
 
 /// Starts a lesson's command without validating it, for a dry run that knows too little about the cluster.
-pub fn start_unchecked(lab: &mut Lab, command: &Command) -> Vec<Effect> {
-    let accepted = start_in_groups(lab, command, |model, command| {
+pub fn start_unchecked(cluster: &mut Cluster, command: &Command) -> Vec<Effect> {
+    let accepted = start_in_groups(cluster, command, |model, command| {
         requests::start_admitted_command(model, OpId(model.shared.next_op), command, CommandOrigin::Script)
     });
     accepted.map_or_default(|(_, effects)| effects)
 }
 
 fn start_in_groups(
-    lab: &mut Lab,
+    cluster: &mut Cluster,
     command: &Command,
     start: impl Fn(&mut ModelMut, Command) -> Result<Accepted, String>,
 ) -> Result<Accepted, String> {
-    let (groups, command) = target_groups(lab, command)?;
+    let (groups, command) = target_groups(cluster, command)?;
     combine_results(groups.into_iter().map(|group| {
-        let (ids, effects) = start(&mut lab.nth_mut(group), command.clone())?;
+        let (ids, effects) = start(&mut cluster.nth_mut(group), command.clone())?;
         Ok((ids, route_effects(group, effects)))
     }))
 }

@@ -1,5 +1,6 @@
 //! Rows that several groups have: provoke a conflict, compare the copies, reconcile them.
 
+use crate::Diagnoser;
 use crate::cluster::command::action::Action;
 use crate::cluster::command::{CommandOrigin, SharedRowsCommand};
 use crate::cluster::journal::Tone;
@@ -15,40 +16,42 @@ use crate::commands::handler::{CommandHandler, Completed, Started, ValidationRes
 use crate::commands::subscriptions::subscribed_primaries;
 use crate::{Model, ModelMut};
 
-impl SharedRowsCommand {
-    fn named_tables(&self) -> Option<&str> {
-        match self {
-            Self::Diff { table, .. } | Self::Resolve { table, .. } => table.as_deref(),
-            Self::Conflict(..) | Self::Rehearse(_) | Self::Contend(_) => None,
-        }
+fn named_tables(command: &SharedRowsCommand) -> Option<&str> {
+    match command {
+        SharedRowsCommand::Diff { table, .. } | SharedRowsCommand::Resolve { table, .. } => table.as_deref(),
+        SharedRowsCommand::Conflict(..) | SharedRowsCommand::Rehearse(_) | SharedRowsCommand::Contend(_) => None,
     }
+}
 
-    /// The tables that a result covers. A plain `diff` stops after the lab's own table if its writes haven't arrived.
-    fn tables_covered_by(&self, result: &DiffResult) -> Option<&str> {
-        match self {
-            Self::Diff { table: None, .. } if !result.compared_tables.is_empty() => Some(ALL_TABLES),
-            Self::Conflict(..) | Self::Diff { .. } | Self::Resolve { .. } | Self::Rehearse(_) | Self::Contend(_) => {
-                self.named_tables()
-            }
-        }
+/// The tables that a result covers. A plain `diff` stops after the lab's own table if its writes haven't arrived.
+fn tables_covered_by<'a>(command: &'a SharedRowsCommand, result: &DiffResult) -> Option<&'a str> {
+    match command {
+        SharedRowsCommand::Diff { table: None, .. } if !result.compared_tables.is_empty() => Some(ALL_TABLES),
+        SharedRowsCommand::Conflict(..)
+        | SharedRowsCommand::Diff { .. }
+        | SharedRowsCommand::Resolve { .. }
+        | SharedRowsCommand::Rehearse(_)
+        | SharedRowsCommand::Contend(_) => named_tables(&command),
     }
+}
 
-    /// The group whose rows a `resolve` replaces.
-    pub(crate) fn replaced_group(&self) -> Option<&GroupName> {
-        let Self::Resolve { sides, keep, .. } = self else {
-            return None;
-        };
-        sides.iter().find(|side| *side != keep)
-    }
+/// The group whose rows a `resolve` replaces.
+pub(crate) fn replaced_group(command: &SharedRowsCommand) -> Option<&GroupName> {
+    let SharedRowsCommand::Resolve { sides, keep, .. } = command else {
+        return None;
+    };
+    sides.iter().find(|side| *side != keep)
+}
 
-    /// The table whose rows it is about.
-    pub(crate) fn table_name(&self) -> &str {
-        match self {
-            Self::Diff { table: None, .. } => describe_selection(Some(ALL_TABLES)),
-            Self::Conflict(..) | Self::Diff { .. } | Self::Resolve { .. } | Self::Rehearse(_) | Self::Contend(_) => {
-                describe_selection(self.named_tables())
-            }
-        }
+/// The table whose rows it is about.
+pub(crate) fn table_name(command: &SharedRowsCommand) -> &str {
+    match command {
+        SharedRowsCommand::Diff { table: None, .. } => describe_selection(Some(ALL_TABLES)),
+        SharedRowsCommand::Conflict(..)
+        | SharedRowsCommand::Diff { .. }
+        | SharedRowsCommand::Resolve { .. }
+        | SharedRowsCommand::Rehearse(_)
+        | SharedRowsCommand::Contend(_) => describe_selection(named_tables(&command)),
     }
 }
 
@@ -103,12 +106,12 @@ impl CommandHandler for SharedRowsCommand {
 
     fn confirmation_warning(&self, model: Model) -> String {
         let [a, b] = self.named_groups();
-        let other = self.replaced_group().unwrap_or(b);
+        let other = replaced_group(self).unwrap_or(b);
         let primary = model.shared.primaries.get(other);
-        let saving = primary.map_or_default(|node| model.announce_dump(node));
+        let saving = primary.map_or_default(|node| Diagnoser(model).announce_dump(node));
         format!(
             "If a row in {} differs between {a} and {b}, {other}'s version will be discarded. So will any row that only {other} has. {saving}",
-            self.table_name()
+            table_name(self)
         )
     }
 
@@ -132,12 +135,12 @@ impl CommandHandler for SharedRowsCommand {
                 table: table.clone().filter(|table| table != ITEMS),
             },
         };
-        Ok(Started::Work(self.with_other_groups(model.view(), action)))
+        Ok(Started::Work(with_other_groups(self, model.view(), action)))
     }
 
     fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
         if let Some(copies) = diff_result_of(ended.outcome) {
-            let tables = self.tables_covered_by(copies);
+            let tables = tables_covered_by(self, copies);
             let shared = &mut *model.shared;
             for (sides, result) in &copies.others {
                 shared.record_comparison(sides, result);
@@ -148,8 +151,8 @@ impl CommandHandler for SharedRowsCommand {
 
             let sides = self.named_groups().each_ref();
             if tables == Some(ALL_TABLES) {
-                shared.record_full_diff(sides, copies, self.replaced_group());
-            } else if self.replaced_group().is_some() {
+                shared.record_full_diff(sides, copies, replaced_group(self));
+            } else if replaced_group(self).is_some() {
                 shared.record_partial_repair(sides);
             }
             shared.end_doubt_after_conflict(sides, tables, copies);
@@ -179,7 +182,7 @@ impl CommandHandler for SharedRowsCommand {
     }
 
     fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
-        let (tone, text) = self.describe_sides(model, ended);
+        let (tone, text) = describe_sides(self, model, ended);
         match diff_result_of(ended.outcome).and_then(DiffResult::describe_others) {
             Some(others) if tone == Tone::Good => (Tone::Warn, format!("{text}. But {others}")),
             Some(others) => (tone, format!("{text}. Also, {others}")),
@@ -188,71 +191,71 @@ impl CommandHandler for SharedRowsCommand {
     }
 }
 
-impl SharedRowsCommand {
-    /// A third primary gets both sides' writes, in an order of its own, but no repair. So it is compared too.
-    fn with_other_groups(&self, model: Model, action: Action) -> Action {
-        let sides = self.named_groups();
-        let mut pairs = Vec::new();
-        for other in model.shared.group_names.iter().filter(|group| !sides.contains(group)) {
-            for side in sides {
-                let pair = pair_of(model, side, other).ok();
-                pairs.extend(pair.map(|pair| ([side.clone(), other.clone()], pair)));
-            }
-        }
-        if pairs.is_empty() || matches!(self, Self::Diff { .. } | Self::Rehearse(_)) {
-            return action;
-        }
-
-        let mut subscriptions = model.shared.subscription_status.iter();
-        let is_out_of_reach = |status: &SubscriptionStatus| {
-            let is_unread = status.state == SubscriptionState::Unseen || status.publisher_is_down;
-            is_unread || model.is_link_cut(&status.publisher, &status.subscriber)
-        };
-        Action::ThenCompareOthers {
-            action: Box::new(action),
-            pairs,
-            tables: self.named_tables().filter(|tables| *tables != ITEMS).map(str::to_owned),
-            can_compare: !subscriptions.any(is_out_of_reach),
+/// A third primary gets both sides' writes, in an order of its own, but no repair. So it is compared too.
+fn with_other_groups(command: &SharedRowsCommand, model: Model, action: Action) -> Action {
+    let sides = command.named_groups();
+    let mut pairs = Vec::new();
+    for other in model.shared.group_names.iter().filter(|group| !sides.contains(group)) {
+        for side in sides {
+            let pair = pair_of(model, side, other).ok();
+            pairs.extend(pair.map(|pair| ([side.clone(), other.clone()], pair)));
         }
     }
+    if pairs.is_empty() || matches!(command, SharedRowsCommand::Diff { .. } | SharedRowsCommand::Rehearse(_)) {
+        return action;
+    }
 
-    /// The result for the two groups that it names.
-    fn describe_sides(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
-        let [a, b] = self.named_groups();
-        match (self, ended.outcome) {
-            (Self::Conflict(kind, _), OpOutput::ConflictMade(outcome)) => {
-                let identical = outcome.stopped == [false; 2] && outcome.copies.has_converged();
-                let tone = if identical { Tone::Warn } else { Tone::Bad };
-                (tone, outcome.describe(*kind, [a, b]))
-            }
-            (Self::Rehearse(_), OpOutput::Rehearsed { conflicts, .. }) => {
-                (Tone::Plain, summarize_conflict_outcomes(conflicts, [a, b]))
-            }
-            (Self::Contend(_), OpOutput::Contended(contest)) => {
-                let healthy = contest.lost == [0; 2] && contest.copies.has_converged();
-                let tone = if healthy { Tone::Good } else { Tone::Bad };
-                (tone, contest.describe([a, b]))
-            }
-            (_, OpOutput::Diffed(copies)) => {
-                let tone = if copies.has_converged() {
-                    Tone::Good
-                } else if copies.has_diverged() {
-                    Tone::Bad
-                } else {
-                    Tone::Warn
-                };
-                let tables = describe_selection(self.tables_covered_by(copies));
-                let text = format!("in {tables}, {}", copies.describe([a, b]));
-                if copies.has_converged() && model.shared.row_gaps.iter().any(|gap| gap.is_between([a, b])) {
-                    return (
-                        Tone::Warn,
-                        format!("{text}. Other tables may differ: `diff {a} {b}` compares them"),
-                    );
-                }
-                (tone, text)
-            }
-            _ => (Tone::Plain, format!("{self}: done")),
+    let mut subscriptions = model.shared.subscription_status.iter();
+    let is_out_of_reach = |status: &SubscriptionStatus| {
+        let is_unread = status.state == SubscriptionState::Unseen || status.publisher_is_down;
+        is_unread || model.is_link_cut(&status.publisher, &status.subscriber)
+    };
+    Action::ThenCompareOthers {
+        action: Box::new(action),
+        pairs,
+        tables: named_tables(&command)
+            .filter(|tables| *tables != ITEMS)
+            .map(str::to_owned),
+        can_compare: !subscriptions.any(is_out_of_reach),
+    }
+}
+
+/// The result for the two groups that it names.
+fn describe_sides(command: &SharedRowsCommand, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+    let [a, b] = command.named_groups();
+    match (command, ended.outcome) {
+        (SharedRowsCommand::Conflict(kind, _), OpOutput::ConflictMade(outcome)) => {
+            let identical = outcome.stopped == [false; 2] && outcome.copies.has_converged();
+            let tone = if identical { Tone::Warn } else { Tone::Bad };
+            (tone, outcome.describe(*kind, [a, b]))
         }
+        (SharedRowsCommand::Rehearse(_), OpOutput::Rehearsed { conflicts, .. }) => {
+            (Tone::Plain, summarize_conflict_outcomes(conflicts, [a, b]))
+        }
+        (SharedRowsCommand::Contend(_), OpOutput::Contended(contest)) => {
+            let healthy = contest.lost == [0; 2] && contest.copies.has_converged();
+            let tone = if healthy { Tone::Good } else { Tone::Bad };
+            (tone, contest.describe([a, b]))
+        }
+        (_, OpOutput::Diffed(copies)) => {
+            let tone = if copies.has_converged() {
+                Tone::Good
+            } else if copies.has_diverged() {
+                Tone::Bad
+            } else {
+                Tone::Warn
+            };
+            let tables = describe_selection(tables_covered_by(&command, copies));
+            let text = format!("in {tables}, {}", copies.describe([a, b]));
+            if copies.has_converged() && model.shared.row_gaps.iter().any(|gap| gap.is_between([a, b])) {
+                return (
+                    Tone::Warn,
+                    format!("{text}. Other tables may differ: `diff {a} {b}` compares them"),
+                );
+            }
+            (tone, text)
+        }
+        _ => (Tone::Plain, format!("{command}: done")),
     }
 }
 

@@ -6,6 +6,7 @@ use crate::cluster::journal::Tone;
 use crate::cluster::messages::OpOutput;
 use crate::commands::checks::{require_no_pending_start, require_node};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+use crate::vocabulary::text::summarize_output;
 use crate::{Model, ModelMut};
 
 impl CommandHandler for ShellCommand {
@@ -31,7 +32,7 @@ impl CommandHandler for ShellCommand {
         let summary = if printed.is_empty() {
             "no output".to_owned()
         } else {
-            Self::summarize_output(printed)
+            summarize_output(printed)
         };
         (Tone::Plain, format!("shell on {node}: {summary}"))
     }

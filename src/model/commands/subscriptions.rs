@@ -17,8 +17,8 @@ impl CommandHandler for SubscriptionCommand {
         match self {
             Self::Reconnect => validate_reconnect(model),
             Self::Skip { from, to } => blocked_subscription(model, from, to).map(drop),
-            Self::Join { .. } => self.validate_join(model),
-            Self::Leave(_) => self.subscriptions_to_change(model).map(drop),
+            Self::Join { .. } => validate_join(self, model),
+            Self::Leave(_) => subscriptions_to_change(self, model).map(drop),
             Self::ConflictPolicy(_) | Self::Ddl(_) | Self::DisableOnError(_)
                 if model.shared.subscription_status.is_empty() =>
             {
@@ -56,16 +56,16 @@ impl CommandHandler for SubscriptionCommand {
                 }
             }
             Self::Join { .. } => Action::Join(
-                self.subscriptions_to_change(model.view())?,
+                subscriptions_to_change(self, model.view())?,
                 model.shared.conflict_policy,
             ),
-            Self::Leave(_) => Action::Leave(self.subscriptions_to_change(model.view())?),
+            Self::Leave(_) => Action::Leave(subscriptions_to_change(self, model.view())?),
             Self::DisableOnError(on) => Action::DisableOnError(all_subscriptions(model.view())?, *on),
             Self::Ddl(text) => Action::Ddl {
                 text: text.clone(),
                 nodes: subscribed_primaries(model.view()),
                 subscriptions: all_subscriptions(model.view())?,
-                lesson: model.shared.sql_rights(origin) != SqlRights::Superuser,
+                lesson: model.shared.lesson.sql_rights(origin) != SqlRights::Superuser,
             },
             Self::ConflictPolicy(policy) => Action::SetConflictPolicy {
                 nodes: subscribed_primaries(model.view()),
@@ -93,7 +93,7 @@ impl CommandHandler for SubscriptionCommand {
             &[]
         };
 
-        if let Ok(mut changed) = self.subscriptions_to_change(model.view()) {
+        if let Ok(mut changed) = subscriptions_to_change(self, model.view()) {
             changed.retain(|subscription| !missed.iter().any(|(name, _)| *name == subscription.plan.name()));
             let names: Vec<String> = changed.iter().map(|subscription| subscription.plan.name()).collect();
             model.shared.subscriptions.retain(|plan| !names.contains(&plan.name()));
@@ -210,92 +210,94 @@ impl CommandHandler for SubscriptionCommand {
     }
 }
 
-impl SubscriptionCommand {
-    fn validate_join(&self, model: Model) -> ValidationResult {
-        // `origin = none` came with PostgreSQL 16: without it two servers would send each other's changes back for
-        // ever.
-        let major_version = model
-            .shared
-            .postgres
-            .split('.')
-            .next()
-            .and_then(|n| n.parse::<u32>().ok());
-        if let Some(major @ ..16) = major_version {
-            return Err(format!(
-                "groups on PostgreSQL {major} can't get each other's writes: that needs 16 or newer"
-            ));
-        }
-
-        for subscription in self.subscriptions_to_change(model)? {
-            let from = &subscription.publisher;
-            let to = &subscription.subscriber;
-            if model.is_link_cut(from, to) {
-                return Err(format!(
-                    "the link between {from} and {to} is cut: `heal {from} {to}` first"
-                ));
-            }
-        }
-        Ok(())
+fn validate_join(command: &SubscriptionCommand, model: Model) -> ValidationResult {
+    // `origin = none` came with PostgreSQL 16: without it two servers would send each other's changes back for
+    // ever.
+    let major_version = model
+        .shared
+        .postgres
+        .split('.')
+        .next()
+        .and_then(|n| n.parse::<u32>().ok());
+    if let Some(major @ ..16) = major_version {
+        return Err(format!(
+            "groups on PostgreSQL {major} can't get each other's writes: that needs 16 or newer"
+        ));
     }
 
-    /// The subscriptions that `join` creates or `leave` drops. Every other command gives an empty error.
-    fn subscriptions_to_change(&self, model: Model) -> Result<Vec<ResolvedSubscription>, String> {
-        let exists = |plan: &Subscription| {
-            model
+    for subscription in subscriptions_to_change(&command, model)? {
+        let from = &subscription.publisher;
+        let to = &subscription.subscriber;
+        if model.is_link_cut(from, to) {
+            return Err(format!(
+                "the link between {from} and {to} is cut: `heal {from} {to}` first"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The subscriptions that `join` creates or `leave` drops. Every other command gives an empty error.
+fn subscriptions_to_change(command: &SubscriptionCommand, model: Model) -> Result<Vec<ResolvedSubscription>, String> {
+    let exists = |plan: &Subscription| {
+        model
+            .shared
+            .subscriptions
+            .iter()
+            .any(|existing| existing.name() == plan.name())
+    };
+
+    let plans: Vec<Subscription> = match command {
+        SubscriptionCommand::Join { sides: [a, b], .. } if a == b => return Err(format!("{a} can't join itself")),
+        SubscriptionCommand::Join {
+            sides: [a, b],
+            one_way,
+            forwards,
+        } => {
+            let plan = |from: &GroupName, to: &GroupName| Subscription {
+                from: from.clone(),
+                to: to.clone(),
+                forwards: *forwards,
+            };
+            let mut new = vec![plan(a, b)];
+            if !one_way {
+                new.push(plan(b, a));
+            }
+
+            new.retain(|plan| !exists(plan));
+            if new.is_empty() {
+                return Err(format!("{b} already subscribes to {a}"));
+            }
+            new
+        }
+        SubscriptionCommand::Leave(group) => {
+            require_group(model, group)?;
+            let involves_group = |plan: &&Subscription| [&plan.from, &plan.to].contains(&group);
+            let dropped: Vec<Subscription> = model
                 .shared
                 .subscriptions
                 .iter()
-                .any(|existing| existing.name() == plan.name())
-        };
-
-        let plans: Vec<Subscription> = match self {
-            Self::Join { sides: [a, b], .. } if a == b => return Err(format!("{a} can't join itself")),
-            Self::Join {
-                sides: [a, b],
-                one_way,
-                forwards,
-            } => {
-                let plan = |from: &GroupName, to: &GroupName| Subscription {
-                    from: from.clone(),
-                    to: to.clone(),
-                    forwards: *forwards,
-                };
-                let mut new = vec![plan(a, b)];
-                if !one_way {
-                    new.push(plan(b, a));
-                }
-
-                new.retain(|plan| !exists(plan));
-                if new.is_empty() {
-                    return Err(format!("{b} already subscribes to {a}"));
-                }
-                new
+                .filter(involves_group)
+                .cloned()
+                .collect();
+            if dropped.is_empty() {
+                return Err(format!("{group} neither publishes nor subscribes"));
             }
-            Self::Leave(group) => {
-                require_group(model, group)?;
-                let involves_group = |plan: &&Subscription| [&plan.from, &plan.to].contains(&group);
-                let dropped: Vec<Subscription> = model
-                    .shared
-                    .subscriptions
-                    .iter()
-                    .filter(involves_group)
-                    .cloned()
-                    .collect();
-                if dropped.is_empty() {
-                    return Err(format!("{group} neither publishes nor subscribes"));
-                }
-                dropped
-            }
-            Self::Reconnect | Self::Skip { .. } | Self::ConflictPolicy(_) | Self::Ddl(_) | Self::DisableOnError(_) => {
-                return Err(String::new());
-            }
-        };
+            dropped
+        }
+        SubscriptionCommand::Reconnect
+        | SubscriptionCommand::Skip { .. }
+        | SubscriptionCommand::ConflictPolicy(_)
+        | SubscriptionCommand::Ddl(_)
+        | SubscriptionCommand::DisableOnError(_) => {
+            return Err(String::new());
+        }
+    };
 
-        plans
-            .into_iter()
-            .map(|plan| resolve_subscription(model, plan))
-            .collect()
-    }
+    plans
+        .into_iter()
+        .map(|plan| resolve_subscription(model, plan))
+        .collect()
 }
 
 /// The subscriptions of the whole lab that have a status, between the servers that are primaries now.

@@ -5,6 +5,7 @@ use crate::cluster::command::{Command, CommandOrigin, TraceCommand};
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::network::links::{DirectionFaults, LinkEnd};
 use crate::cluster::work::trace::{CommitTrace, TraceClock, TraceOutcome, TracePlan, TracedStandby};
+use crate::cluster::work::trace_wording;
 use crate::commands::checks::{require_no_handover, require_primary};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::{Model, ModelMut, NodeName};
@@ -54,7 +55,7 @@ impl CommandHandler for TraceCommand {
         // A blocked commit keeps its server process even if its client leaves, so they must not pile up.
         let is_open = |trace: &&CommitTrace| trace.outcome == TraceOutcome::Waiting && trace.plan.primary == primary;
         if let Some(open) = model.shared.traces.last().filter(is_open) {
-            let state = open.summary(model.shared.now);
+            let state = trace_wording::summary(open, model.shared.now);
             return Ok(Started::Immediate(
                 format!("trace: the last one is still open. {state}"),
                 Vec::new(),
@@ -102,8 +103,8 @@ fn journal_message(model: Model, trace: &CommitTrace) -> (Tone, String) {
     } else {
         ""
     };
-    let text = format!("trace: {} {missing}", trace.summary(model.shared.now));
-    (trace.tone(), text.trim_end().to_owned())
+    let text = format!("trace: {} {missing}", trace_wording::summary(trace, model.shared.now));
+    (trace_wording::tone(trace), text.trim_end().to_owned())
 }
 
 /// Keeps the latest state of a trace. If its commit ends after its operation, the journal reports that.

@@ -28,7 +28,7 @@ impl CommandHandler for WatchCommand {
     }
 
     fn start(&self, model: &mut ModelMut, origin: CommandOrigin) -> Result<Started, String> {
-        let is_superuser = model.shared.sql_rights(origin) == SqlRights::Superuser;
+        let is_superuser = model.shared.lesson.sql_rights(origin) == SqlRights::Superuser;
         Ok(match self {
             Self::Query(query) if WatchedQuery::parse(query).database.is_some() && !is_superuser => {
                 return Err("only a superuser can watch another database than lab".to_owned());

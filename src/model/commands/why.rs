@@ -1,5 +1,6 @@
 //! `why`: the state of nodes, with the evidence, the explanation and the next step for each finding.
 
+use crate::Diagnoser;
 use crate::cluster::command::{CommandOrigin, WhyCommand};
 use crate::cluster::journal::{EntryKind, JournalEntry, Tone};
 use crate::cluster::symptom::Level;
@@ -9,30 +10,28 @@ use crate::diagnosis::explanation::Diagnosis;
 use crate::diagnosis::status::NodeStatus;
 use crate::{Model, ModelMut, Node};
 
-impl WhyCommand {
-    /// The nodes that it asks about: the one that it names, else all of the group.
-    pub fn statuses(&self, model: Model) -> Vec<NodeStatus> {
-        let nodes = model.group.nodes.iter();
-        let asked = nodes.filter(|node| self.is_about(node));
-        asked.map(|node| model.status_of(node)).collect()
-    }
+/// The nodes that it asks about: the one that it names, else all of the group.
+pub fn statuses(asked: &WhyCommand, model: Model) -> Vec<NodeStatus> {
+    let nodes = model.group.nodes.iter();
+    let asked = nodes.filter(|node| is_about(&asked, node));
+    asked.map(|node| Diagnoser(model).status_of(node)).collect()
+}
 
-    /// The findings that it asks about. Problems come first, and of those the ones that the lab can repair.
-    pub fn diagnoses(&self, model: Model) -> Vec<(Level, Diagnosis)> {
-        let mut findings = model.findings_by_urgency();
-        findings.retain(|finding| self.is_about(finding.node));
+/// The findings that it asks about. Problems come first, and of those the ones that the lab can repair.
+pub fn diagnoses(asked: &WhyCommand, model: Model) -> Vec<(Level, Diagnosis)> {
+    let mut findings = Diagnoser(model).findings_by_urgency();
+    findings.retain(|finding| is_about(&asked, finding.node));
 
-        let in_words = findings
-            .iter()
-            .map(|finding| (finding.symptom.level(), model.diagnose(finding)));
-        let mut all: Vec<(Level, Diagnosis)> = in_words.collect();
-        all.sort_by_key(|(level, found)| (*level == Level::Warning, found.lab_commands().next().is_none()));
-        all
-    }
+    let in_words = findings
+        .iter()
+        .map(|finding| (finding.symptom.level(), Diagnoser(model).diagnose(finding)));
+    let mut all: Vec<(Level, Diagnosis)> = in_words.collect();
+    all.sort_by_key(|(level, found)| (*level == Level::Warning, found.lab_commands().next().is_none()));
+    all
+}
 
-    fn is_about(&self, node: &Node) -> bool {
-        *self == Self::Cluster || *self == Self::Node(node.name.clone())
-    }
+fn is_about(asked: &WhyCommand, node: &Node) -> bool {
+    *asked == WhyCommand::Cluster || *asked == WhyCommand::Node(node.name.clone())
 }
 
 impl CommandHandler for WhyCommand {
@@ -49,10 +48,10 @@ impl CommandHandler for WhyCommand {
         );
         let is_from_learner = matches!(origin, CommandOrigin::User | CommandOrigin::External(_));
         if is_from_learner {
-            model.shared.record_why();
+            model.shared.lesson.record_why();
         }
 
-        let statuses = self.statuses(model.view());
+        let statuses = statuses(self, model.view());
         let problems = statuses.iter().flat_map(|status| &status.problems);
         let warnings = statuses.iter().flat_map(|status| &status.warnings);
         let mut texts: Vec<String> = problems.map(Diagnosis::describe).collect();

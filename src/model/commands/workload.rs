@@ -64,7 +64,7 @@ impl CommandHandler for WorkloadCommand {
 
         let mut text = describe_command(model.view(), self);
         // A lesson explains this itself, or asks about it.
-        if model.shared.script.is_none() {
+        if !model.shared.lesson.is_playing {
             text.extend(why_no_effect(model.view(), self));
         }
         Ok(Started::Immediate(

@@ -24,7 +24,7 @@ use crate::diagnosis::findings::{ArchiveCause, Cause, Finding, Subject};
 use crate::diagnosis::health::RETRY_MS;
 use crate::diagnosis::plan::{Caveat, Note, Plan, PlannedCommand};
 use crate::vocabulary::text::shell_quote_if_needed;
-use crate::{Model, Node, NodeName};
+use crate::{Diagnoser, Node, NodeName};
 
 /// A failed command is offered again after this long, because someone may have removed the cause in a shell.
 const RETRY_AFTER_MS: u64 = 60_000;
@@ -32,7 +32,7 @@ const RETRY_AFTER_MS: u64 = 60_000;
 /// The SQLSTATE of a duplicate key.
 const UNIQUE_VIOLATION: &str = "23505";
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// The lab commands that `why` advises for this group, the most urgent first. They all lead to the same history.
     pub fn advice(self) -> Vec<Command> {
         let mut commands = Vec::new();
@@ -54,7 +54,7 @@ impl<'a> Model<'a> {
 
     /// Whether the lab would accept a command now.
     fn would_accept(self, command: &Command) -> bool {
-        admit::check_task_allows(self.shared, command).is_ok() && admit::admit_by_latest_samples(self, command).is_ok()
+        admit::check_task_allows(self.shared, command).is_ok() && admit::admit_by_latest_samples(*self, command).is_ok()
     }
 
     /// First there must be exactly one primary, which may need a standby for its election. Of the other nodes, the
@@ -147,7 +147,7 @@ impl<'a> Model<'a> {
         let node = self.node(facts.names.first()?)?;
         let primary = self.primary_node()?;
 
-        if *command == PowerAction::Start.command_for(primary.name.clone())
+        if *command == Command::power(PowerAction::Start, primary.name.clone())
             && let Some(rival) = self.primary_besides(primary)
         {
             let caveat = Caveat::MakesWay {
@@ -155,7 +155,7 @@ impl<'a> Model<'a> {
                 rival: rival.clone(),
             };
             return Some(PlannedCommand::with_caveat(
-                PowerAction::Stop.command_for(rival),
+                Command::power(PowerAction::Stop, rival),
                 caveat,
             ));
         }
@@ -211,9 +211,10 @@ impl<'a> Model<'a> {
             None
         } else if finding.symptom == Symptom::Down && has_unknown_error(finding) && finding.node.is_standby() {
             // If the start fails, the next advice is to rejoin.
-            Some(PlannedCommand::new(
-                PowerAction::Start.command_for(finding.node.name.clone()),
-            ))
+            Some(PlannedCommand::new(Command::power(
+                PowerAction::Start,
+                finding.node.name.clone(),
+            )))
         } else if finding.cause == Cause::Rule {
             self.fix_for_unmet_rule(finding.node)
         } else if finding.symptom == Symptom::NotConnected && finding.subject == Subject::Node {
@@ -296,7 +297,7 @@ impl<'a> Model<'a> {
         }
         // A second primary of the cluster has a finding and a fix of its own.
         if let Some(other) = self.nodes.iter().find(|node| is_other_writer(node)) {
-            let stop = PowerAction::Stop.command_for(other.name.clone());
+            let stop = Command::power(PowerAction::Stop, other.name.clone());
             let caveat = Caveat::StopsArchivingCopy(other.name.clone());
             return other.is_restored.then(|| PlannedCommand::with_caveat(stop, caveat));
         }
@@ -412,7 +413,7 @@ fn has_found_different_file(finding: &Finding) -> bool {
 fn fallback_for(failed: &Command) -> Option<PlannedCommand> {
     let facts = failed.facts();
     let node = facts.names.first()?;
-    if facts.repoints || *failed == PowerAction::Start.command_for(node.clone()) {
+    if facts.repoints || *failed == Command::power(PowerAction::Start, node.clone()) {
         return Some(PlannedCommand::new(rejoin(node)));
     }
     if *failed != rejoin(node).into() {

@@ -10,7 +10,7 @@ use crate::diagnosis::findings::{Cause, Finding, Subject};
 use crate::diagnosis::health::{archive, commits, standbys, subscriptions};
 use crate::diagnosis::plan::Step;
 use crate::diagnosis::waits::explain_wait;
-use crate::{Model, NodeName};
+use crate::{Diagnoser, NodeName};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Analysis {
@@ -50,7 +50,7 @@ impl Analysis {
     }
 
     /// Adds a lab command, and the real commands with the same effect.
-    pub(super) fn fixed_by(self, model: Model, command: impl Into<Command>) -> Self {
+    pub(super) fn fixed_by(self, model: Diagnoser, command: impl Into<Command>) -> Self {
         let command = command.into();
         Self {
             fix: Step::all_for(&command, model),
@@ -62,7 +62,7 @@ impl Analysis {
     pub(super) fn fixed_by_starting(self, node: &NodeName) -> Self {
         Self {
             fix: vec![Step::server(node, ServerAction::Start)],
-            lab_command: Some(PowerAction::Start.command_for(node.clone())),
+            lab_command: Some(Command::power(PowerAction::Start, node.clone())),
             ..self
         }
     }
@@ -77,7 +77,7 @@ pub(crate) fn explained(cause: CauseName, explanation: impl Into<String>) -> Ana
     }
 }
 
-impl Model<'_> {
+impl Diagnoser<'_> {
     /// The usual explanation of a cause may be wrong after a change of the primary, or under Patroni.
     pub(super) fn analyze(self, finding: &Finding) -> Analysis {
         let usual = self.explain(finding);
@@ -165,7 +165,7 @@ impl Model<'_> {
                 CauseName::Frozen,
                 "Its processes are stopped, but its connections are still open.",
             )
-            .fixed_by(self, PowerAction::Thaw.command_for(name.clone())),
+            .fixed_by(self, Command::power(PowerAction::Thaw, name.clone())),
             Cause::Shutdown(cause) => self.explain_shutdown(node, *cause),
             Cause::OwnHistory => match connection_error.or(node.errors.last(Activity::Replay)) {
                 Some(error) if error.known().is_some_and(KnownError::needs_rebuild) => {

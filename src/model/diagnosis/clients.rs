@@ -1,10 +1,10 @@
 //! What the lab's clients are doing. Their lane on the timeline records it, so their block in the picture and the state
 //! line take it from there.
 
+use crate::cluster::incident::lanes::LaneState;
 use crate::cluster::network::links::LinkEnd;
 use crate::cluster::replication::waiting_commits::BlockedCommit;
-use crate::diagnosis::incident::lanes::LaneState;
-use crate::{Lsn, Model, ModelMut};
+use crate::{Diagnoser, Lsn, ModelMut};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientsState {
@@ -26,7 +26,7 @@ impl ClientsState {
     }
 }
 
-impl Model<'_> {
+impl Diagnoser<'_> {
     /// The state of the clients that write to this group, including those of other groups.
     pub fn clients_state(self) -> ClientsState {
         let plan = &self.writer.plan;
@@ -70,9 +70,9 @@ impl Model<'_> {
 /// Keeps [`Model::wal_end_without_heartbeat`] up to date.
 pub(crate) fn record_hold_up(model: &mut ModelMut) {
     let view = model.view();
-    if !view.heartbeat || !view.only_heartbeat_is_written(None) || !view.clients_state().is_held_up() {
+    if !view.heartbeat || !view.only_heartbeat_is_written(None) || !Diagnoser(view).clients_state().is_held_up() {
         model.wal_at_hold_up = None;
-    } else if view.wal_end_without_heartbeat().is_none() {
+    } else if Diagnoser(view).wal_end_without_heartbeat().is_none() {
         let primary = view.primary_node();
         model.wal_at_hold_up = primary.and_then(|node| Some((node.history?, node.sample.as_ref()?.wal)));
     }

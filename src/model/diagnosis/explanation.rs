@@ -10,7 +10,7 @@ use crate::diagnosis::findings::Finding;
 use crate::diagnosis::plan::PlannedCommand;
 use crate::diagnosis::plan::recipe::RecipeLine;
 use crate::vocabulary::text::joined;
-use crate::{Model, NodeName};
+use crate::{Diagnoser, NodeName};
 
 /// One finding in words.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -90,7 +90,7 @@ impl Diagnosis {
     }
 }
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// Puts a finding into words.
     pub fn diagnose(self, finding: &Finding<'a>) -> Diagnosis {
         let analysis = self.analyze(finding);

@@ -3,10 +3,9 @@
 
 use crate::cluster::command::{Command, PrimaryEffect};
 use crate::cluster::log::logged_errors::LoggedError;
-use crate::cluster::primaries::subscriptions::SubscriptionStatus;
 use crate::cluster::symptom::{Badge, Level, Symptom};
 use crate::diagnosis::findings::{ArchiveCause, Cause, Finding};
-use crate::{Lab, LabStage, Model, Node, NodeName};
+use crate::{Cluster, Diagnoser, LabStage, Node, NodeName};
 
 pub(super) mod archive;
 pub(super) mod commits;
@@ -32,10 +31,7 @@ const LARGE_GAP_BYTES: u64 = 16 * 1024 * 1024;
 /// if the cause remains.
 pub(super) const RETRY_MS: u64 = 6_000;
 
-/// The last tick is never older than this.
-const LAST_TICK_MS: u64 = 500;
-
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// The findings of this group's nodes.
     pub fn findings(self) -> Vec<Finding<'a>> {
         let nodes = self.group.nodes.iter();
@@ -64,28 +60,6 @@ impl<'a> Model<'a> {
         } else {
             grace_ms
         }
-    }
-
-    /// Whether a node has had this symptom for its grace period. It only reads the last tick's record, so it is cheap.
-    fn has_shown(self, node: &Node, symptom: Symptom, subject_key: &str) -> bool {
-        node.symptoms.iter().any(|known| {
-            let is_current = self.shared.now.ms_since(known.last_seen) < self.shared.extended(LAST_TICK_MS);
-            let has_lasted = known.last_seen.ms_since(known.since) >= self.shared.extended(symptom.spec().grace_ms);
-            known.symptom == symptom && known.subject == subject_key && is_current && has_lasted
-        })
-    }
-
-    /// Whether a standby is known to get no WAL, whatever its WAL receiver says.
-    pub(super) fn gets_no_wal(self, standby: &Node) -> bool {
-        self.has_shown(standby, Symptom::NotConnected, "")
-    }
-
-    /// Whether a subscription of this group is known to leave out tables, so that its heartbeat proves nothing about them.
-    pub fn lacks_tables(self, status: &SubscriptionStatus) -> bool {
-        self.node(&status.subscriber).is_some_and(|node| {
-            let mut rows = node.subscriptions().iter();
-            rows.any(|row| row.name == status.name() && self.has_shown(node, Symptom::LacksTables, &row.key()))
-        })
     }
 
     /// Whether the ticks have seen a finding for at least this many milliseconds.
@@ -286,11 +260,9 @@ impl<'a> Model<'a> {
     }
 }
 
-impl Lab {
-    /// Lets each of several groups see the badges of the others.
-    pub(crate) fn share_badges(&mut self) {
-        if self.group_count() > 1 {
-            self.shared.badges = self.iter().flat_map(Model::own_badges).collect();
-        }
+/// Lets each of several groups see the badges of the others.
+pub(crate) fn share_badges(cluster: &mut Cluster) {
+    if cluster.group_count() > 1 {
+        cluster.shared.badges = cluster.iter().map(Diagnoser).flat_map(Diagnoser::own_badges).collect();
     }
 }

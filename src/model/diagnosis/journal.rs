@@ -9,7 +9,7 @@ use crate::cluster::symptom::{OngoingSymptom, Symptom};
 use crate::diagnosis::analysis::rejoin;
 use crate::diagnosis::explanation::Diagnosis;
 use crate::diagnosis::findings::{Cause, FailoverObstacle, Finding, Subject};
-use crate::{Model, ModelMut, Node, Stamp};
+use crate::{Diagnoser, ModelMut, Node, Stamp};
 
 /// A finding that lasts this long is reported. A standby's first attempt to connect often fails.
 const LASTING_MS: u64 = 1_000;
@@ -28,7 +28,7 @@ pub(crate) fn report_findings(model: &mut ModelMut) {
 
     for index in 0..model.nodes.len() {
         let view = model.view();
-        let (ongoing, entries) = follow_node(view, &view.group.nodes[index]);
+        let (ongoing, entries) = follow_node(Diagnoser(view), &view.group.nodes[index]);
 
         model.nodes[index].symptoms = ongoing;
         for entry in entries {
@@ -38,7 +38,7 @@ pub(crate) fn report_findings(model: &mut ModelMut) {
 }
 
 /// A node's ongoing symptoms as they are now, and the entries that are due.
-fn follow_node<'a>(model: Model<'a>, node: &'a Node) -> (Vec<OngoingSymptom>, Vec<JournalEntry>) {
+fn follow_node<'a>(model: Diagnoser<'a>, node: &'a Node) -> (Vec<OngoingSymptom>, Vec<JournalEntry>) {
     let now = model.shared.now;
     let findings = model.current_symptoms(node);
     let mut earlier = node.symptoms.clone();
@@ -113,7 +113,7 @@ fn tone_of(symptom: Symptom) -> Tone {
 }
 
 /// The journal's entry about a finding, if it is due. `record` remembers it.
-fn entry_for_new_cause(model: Model, finding: &Finding, record: &mut OngoingSymptom) -> Option<JournalEntry> {
+fn entry_for_new_cause(model: Diagnoser, finding: &Finding, record: &mut OngoingSymptom) -> Option<JournalEntry> {
     let now = model.shared.now;
     let error = if let Cause::Logged(error) = finding.cause {
         Some(error)
@@ -209,7 +209,7 @@ fn is_blocked_by_rule(finding: &Finding) -> bool {
 }
 
 /// What stays the same for as long as a finding has one cause.
-fn identity_of(model: Model, finding: &Finding) -> String {
+fn identity_of(model: Diagnoser, finding: &Finding) -> String {
     if let Cause::Logged(error) = finding.cause {
         // After a skipped transaction, the next one may fail with the same words.
         let transaction = error.transaction_end().map(|lsn| lsn.to_string());
@@ -252,7 +252,7 @@ fn explain(finding: &Finding, diagnosis: &Diagnosis) -> String {
 
 /// The error that a node has logged since a command began, for that command's failure: "s1: MESSAGE; `rejoin s1` fixes
 /// it".
-pub(crate) fn describe_error_since(model: Model, node: &Node, since: Stamp) -> Option<String> {
+pub(crate) fn describe_error_since(model: Diagnoser, node: &Node, since: Stamp) -> Option<String> {
     let is_new = |error: &&LoggedError| error.at >= since;
     let (symptom, error) = if node.is_down() {
         (Symptom::Down, node.errors.last(Activity::Running))

@@ -14,14 +14,14 @@ use crate::diagnosis::plan::Step;
 use crate::diagnosis::plan::recipe::run_number;
 use crate::vocabulary::durations::format_elapsed;
 use crate::vocabulary::terms::WalStatus;
-use crate::{Model, Node, NodeName};
+use crate::{Diagnoser, Node, NodeName};
 
 /// How much a fix adds to a limit on WAL senders or workers.
 const RAISE_BY: u64 = 20;
 
 const TRY_LOGIN: &str = r#"psql -c "SELECT 1""#;
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     pub(super) fn explain_error(self, finding: &Finding, error: &LoggedError) -> Analysis {
         let node = finding.node;
         let is_restore = node.is_restored || node.sample.is_none() || error.is_about_a_backup();

@@ -1,5 +1,6 @@
 //! Forgets the errors that a sample shows to be over, so that an old cause never explains a new symptom.
 
+use crate::Diagnoser;
 use crate::cluster::log::logged_errors::Activity;
 use crate::cluster::nodes::sample::Sample;
 use crate::diagnosis::health::RETRY_MS;
@@ -15,7 +16,7 @@ pub(crate) fn forget_resolved_errors(model: &mut ModelMut, name: &NodeName, prev
 
     let has_replayed = previous.is_none_or(|old| old.replayed != sample.replayed);
     let has_stream_error = node.errors.last(Activity::Streaming).is_some();
-    let is_streaming = has_stream_error && model.view().is_seen_streaming(node);
+    let is_streaming = has_stream_error && Diagnoser(model.view()).is_seen_streaming(node);
     let archived = |sample: &Sample| sample.archiver.as_ref().map(|archiver| archiver.archived);
     let has_archived = previous.is_some_and(|old| archived(old) < archived(sample));
     let is_archiving = has_archived || sample.archiver.as_ref().is_none_or(|archiver| archiver.waiting == 0);

@@ -9,7 +9,7 @@ use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Cause, Finding};
 use crate::diagnosis::plan::Step;
-use crate::{Model, Node, NodeName};
+use crate::{Diagnoser, Node, NodeName};
 
 /// An election takes less than this.
 const ELECTION_MS: u64 = 1_500;
@@ -30,7 +30,7 @@ const CONFIG_ERRORS: [(&str, &str); 4] = [
     ("Etcd3 authentication failed", "has the wrong user or password for etcd"),
 ];
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// A problem of a node's Patroni that also explains the state of its server, and so is the node's only one.
     pub(crate) fn overriding_patroni_problem(self, node: &Node) -> Option<(Symptom, Cause<'a>)> {
         let member = self.patroni.as_ref()?.member(&node.name)?;
@@ -295,7 +295,7 @@ fn explain_exit(name: &NodeName, reason: &ExitReason) -> Analysis {
         },
     };
     Analysis {
-        lab_command: Some(PowerAction::Start.command_for(name.clone())),
+        lab_command: Some(Command::power(PowerAction::Start, name.clone())),
         ..analysis
     }
 }

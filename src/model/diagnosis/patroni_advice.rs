@@ -10,12 +10,12 @@ use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Cause, Finding};
 use crate::diagnosis::plan::{Note, PatroniNote, Plan, PlannedCommand, Step};
-use crate::{Model, Node};
+use crate::{Diagnoser, Node};
 
 const SHOW_CONFIG: &str = "patronictl show-config | sed 's/password *[:=].*/password …/'";
 const RESET_RULE: &str = r#"psql -c "ALTER SYSTEM RESET synchronous_standby_names" -c "SELECT pg_reload_conf()""#;
 
-impl Model<'_> {
+impl Diagnoser<'_> {
     /// Patroni's last messages, as evidence for a problem.
     pub(super) fn messages_of_patroni(self, finding: &Finding) -> Vec<String> {
         let patroni = self.patroni.as_ref();

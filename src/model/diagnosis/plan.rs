@@ -17,11 +17,12 @@ use crate::cluster::command::{Command, ShellLine};
 use crate::cluster::log::known_errors::Remedy;
 use crate::cluster::log::known_errors::steps::{Action, ServerAction};
 use crate::cluster::symptom::Symptom;
+use crate::commands::by_hand::by_hand;
 use crate::diagnosis::analysis::Analysis;
 use crate::diagnosis::findings::Finding;
 use crate::diagnosis::refused_backup::RefusedBackup;
 use crate::diagnosis::repairs::Repairs;
-use crate::{Model, Node, NodeName};
+use crate::{Diagnoser, Node, NodeName};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
@@ -48,8 +49,8 @@ impl Step {
     }
 
     /// The real commands with the same effect as a lab command.
-    pub(super) fn all_for(command: &Command, model: Model) -> Vec<Self> {
-        let Some(by_hand) = command.by_hand(model) else {
+    pub(super) fn all_for(command: &Command, model: Diagnoser) -> Vec<Self> {
+        let Some(by_hand) = by_hand(&command, *model) else {
             return Vec::new();
         };
         let purpose = format!("so that {}", by_hand.effect);
@@ -172,7 +173,7 @@ impl Plan<'_> {
     }
 }
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     pub(super) fn plan_for(self, finding: &Finding<'a>) -> Plan<'a> {
         self.plan_from(finding, &self.analyze(finding))
     }

@@ -4,7 +4,7 @@
 use crate::cluster::log::logged_errors::{Activity, LoggedError};
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::findings::Finding;
-use crate::{Model, Node, NodeName, Stamp};
+use crate::{Diagnoser, Node, NodeName, Stamp};
 
 #[derive(Clone, Debug)]
 pub(super) struct RefusedBackup {
@@ -15,7 +15,7 @@ pub(super) struct RefusedBackup {
     pub evidence: String,
 }
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// The last refusal, if this node may be waiting for its copy.
     pub(super) fn refused_backup(self, finding: &Finding) -> Option<RefusedBackup> {
         if !matches!(finding.symptom, Symptom::Empty | Symptom::Down) || self.patroni.is_some() {

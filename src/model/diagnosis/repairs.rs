@@ -29,7 +29,7 @@ use self::rule::{Facts, Reason, Side, SideFacts};
 use self::saving::Discard;
 use crate::cluster::command::Command;
 use crate::cluster::failover::transactions::TransactionCount;
-use crate::{Model, Node};
+use crate::{Diagnoser, Node};
 
 /// One way to end up with a single history.
 #[derive(Clone, Debug)]
@@ -72,7 +72,7 @@ impl<'a> Repairs<'a> {
     }
 }
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// None if there is only one history, or only one that the lab could keep.
     pub fn repairs(self) -> Option<Repairs<'a>> {
         let sides = self.sides()?;

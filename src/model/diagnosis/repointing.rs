@@ -1,14 +1,14 @@
 //! Corrects the advice for a standby after the primary has changed. Its own error says nothing about that, and the usual
 //! fix for the error would tie it to a former primary, or repoint it to a server that it can't follow.
 
-use crate::Model;
+use crate::Diagnoser;
 use crate::cluster::cause_name::CauseName;
 use crate::cluster::log::known_errors::Remedy;
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Cause, Finding, Subject};
 
-impl Model<'_> {
+impl Diagnoser<'_> {
     /// None if the usual analysis is right.
     pub(super) fn analysis_after_change(self, finding: &Finding, usual: &Analysis) -> Option<Analysis> {
         let corrected = self.advice_for_current_primary(finding, usual);

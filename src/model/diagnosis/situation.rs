@@ -22,7 +22,7 @@ use crate::cluster::symptom::{Badge, Level};
 use crate::cluster::work::loss_status::{ChangeLoss, ClientLoss, Loss, LostWork};
 use crate::cluster::work::stale_share::StaleShare;
 use crate::cluster::work::verdict::Verification;
-use crate::{Fault, Lab, Model, Node, NodeName, Stamp};
+use crate::{Cluster, Diagnoser, Fault, Node, NodeName, Stamp};
 
 /// For this long after a promotion, clients that fail are still on their way to the new primary.
 const RECONNECT_MS: u64 = 5_000;
@@ -153,28 +153,30 @@ impl Situation {
     }
 }
 
-impl Lab {
-    /// The most important situation of all groups, and its group. Among equals, the one numbered `preferred` wins.
-    pub fn situation(&self, preferred: usize) -> (Model<'_>, Situation) {
-        let first = self.group_at(preferred);
-        let mut worst = (first, first.situation());
-        for model in self.iter().filter(|model| model.number != first.number) {
-            // Every group's troubles include those of the others.
-            let situation = model.situation_of_clients();
-            if let Some(situation) = situation.or_else(|| model.unsettled().map(Situation::Settling))
-                && situation.rank() < worst.1.rank()
-            {
-                worst = (model, situation);
-            }
+/// The most important situation of all groups, and its group. Among equals, the one numbered `preferred` wins.
+pub fn most_important_situation(cluster: &Cluster, preferred: usize) -> (Diagnoser<'_>, Situation) {
+    let first = Diagnoser(cluster.group_at(preferred));
+    let mut worst = (first, first.situation());
+    for model in cluster
+        .iter()
+        .map(Diagnoser)
+        .filter(|model| model.number != first.number)
+    {
+        // Every group's troubles include those of the others.
+        let situation = model.situation_of_clients();
+        if let Some(situation) = situation.or_else(|| model.unsettled().map(Situation::Settling))
+            && situation.rank() < worst.1.rank()
+        {
+            worst = (model, situation);
         }
-        if worst.1 == Situation::Ok && self.do_watched_primaries_differ() {
-            worst.1 = Situation::Settling(Unsettled::RowsDiffer);
-        }
-        worst
     }
+    if worst.1 == Situation::Ok && unsettled::do_watched_primaries_differ(cluster) {
+        worst.1 = Situation::Settling(Unsettled::RowsDiffer);
+    }
+    worst
 }
 
-impl Model<'_> {
+impl Diagnoser<'_> {
     /// The situation of this group.
     pub fn situation(self) -> Situation {
         if let Some((since, _)) = self.shared.engine_down {
@@ -226,7 +228,7 @@ impl Model<'_> {
     /// A lesson may ask how many reads are stale, so only a sandbox says it.
     fn stale_reads(self) -> Option<Situation> {
         let share = self.readers.latest.share()?;
-        (share.is_notable() && self.shared.script.is_none()).then_some(Situation::StaleReads(share))
+        (share.is_notable() && !self.shared.lesson.is_playing).then_some(Situation::StaleReads(share))
     }
 
     /// Whether neither the primary nor the server that the clients write to accepts writes.
@@ -289,7 +291,7 @@ impl Model<'_> {
 
     /// Whether a result from this time is old, and something else is wrong now. A lesson's text may be about it for longer.
     fn is_outranked(self, news_at: Stamp) -> bool {
-        if self.shared.script.is_some() || self.shared.now.ms_since(news_at) < NEWS_MS {
+        if self.shared.lesson.is_playing || self.shared.now.ms_since(news_at) < NEWS_MS {
             return false;
         }
         self.stale_reads().is_some() || !self.other_troubles().iter().all(Trouble::is_warning)
@@ -297,7 +299,7 @@ impl Model<'_> {
 
     fn result_of(self, change: &PrimaryChange) -> Failover {
         // A lesson may ask what was lost, so it gets no estimates.
-        let has_estimates = self.shared.script.is_none();
+        let has_estimates = !self.shared.lesson.is_playing;
         let lost_now = self.transactions_lost_by(change).map_or(0, |count| count.transactions);
         let lost_in_all = match self.disclosed_lost_transactions() {
             Some(count) if has_estimates || change.counted.is_some() => count.transactions,

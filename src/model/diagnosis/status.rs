@@ -8,7 +8,7 @@ use crate::cluster::work::stale_share::StaleShare;
 use crate::diagnosis::explanation::Diagnosis;
 use crate::diagnosis::findings::Finding;
 use crate::vocabulary::text::{count_with_noun, format_bytes};
-use crate::{Lab, LabStage, Model, Node, NodeName};
+use crate::{Cluster, Diagnoser, LabStage, Node, NodeName};
 
 /// A busy standby is often behind by less than this many bytes, which isn't worth a mention.
 const NOTABLE_LAG_BYTES: u64 = 1024 * 1024;
@@ -88,22 +88,24 @@ impl NodeStatus {
     }
 }
 
-impl Lab {
-    /// The state of all nodes of all groups.
-    pub fn status(&self) -> ClusterStatus {
-        let nodes: Vec<NodeStatus> = self.iter().flat_map(Model::node_statuses).collect();
-        let mut problems = nodes.iter().flat_map(|node| &node.problems);
-        ClusterStatus {
-            healthy: self.shared.stage == LabStage::Live
-                && problems.all(|problem| problem.state == Symptom::Empty.word()),
-            overloaded: self.shared.is_overloaded,
-            nodes,
-            losses: self.loss_statuses(),
-        }
+/// The state of all nodes of all groups.
+pub fn cluster_status(cluster: &Cluster) -> ClusterStatus {
+    let nodes: Vec<NodeStatus> = cluster
+        .iter()
+        .map(Diagnoser)
+        .flat_map(Diagnoser::node_statuses)
+        .collect();
+    let mut problems = nodes.iter().flat_map(|node| &node.problems);
+    ClusterStatus {
+        healthy: cluster.shared.stage == LabStage::Live
+            && problems.all(|problem| problem.state == Symptom::Empty.word()),
+        overloaded: cluster.shared.is_overloaded,
+        nodes,
+        losses: cluster.loss_statuses(),
     }
 }
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// The state of each node of this group.
     pub fn node_statuses(self) -> Vec<NodeStatus> {
         self.group.nodes.iter().map(|node| self.status_of(node)).collect()
@@ -129,7 +131,7 @@ impl<'a> Model<'a> {
             lag_bytes: lag.map(|lag| lag.bytes),
             subscriptions: node.subscriptions().len(),
             healthy: problems.is_empty(),
-            has_stale_reads: self.shared.script.is_none()
+            has_stale_reads: !self.shared.lesson.is_playing
                 && self.readers.stale_share_of(&node.name) > Some(StaleShare::None),
             problems: in_words(&problems),
             warnings: in_words(&warnings),

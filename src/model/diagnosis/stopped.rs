@@ -12,9 +12,9 @@ use crate::diagnosis::analysis::{Analysis, explained, rebuild, rejoin};
 use crate::diagnosis::findings::Finding;
 use crate::diagnosis::plan::Step;
 use crate::diagnosis::repairs::saving::Discard;
-use crate::{Model, Node, NodeName};
+use crate::{Diagnoser, Node, NodeName};
 
-impl Model<'_> {
+impl Diagnoser<'_> {
     /// `how` says how the server has ended.
     pub(super) fn explain_stop(self, finding: &Finding, cause: CauseName, how: &str) -> Analysis {
         let node = finding.node;

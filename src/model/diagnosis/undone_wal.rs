@@ -1,9 +1,9 @@
 //! Which servers still have the WAL that a restore over the primary has undone, and whether they can be promoted.
 
 use crate::cluster::failover::primary_change::{ChangeKind, PrimaryChange};
-use crate::{Model, Node};
+use crate::{Diagnoser, Node};
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// The server with the most WAL that the primary had before it went back in time, and no longer has.
     pub(crate) fn server_ahead_of_restored_primary(self) -> Option<&'a Node> {
         let change = self.primary_changes.last()?;

@@ -16,6 +16,7 @@ pub use metric::{Metric, ReadingCommand};
 pub use quantities::{ArgumentKind, QUANTITIES, Quantity, QuantityValue};
 pub(super) use words::format_log_line;
 
+use crate::Cluster;
 use crate::cluster::nodes::topology::GroupName;
 use crate::vocabulary::units;
 pub use crate::vocabulary::units::Dimension;
@@ -71,6 +72,23 @@ pub struct Condition {
 pub struct ConditionError(String);
 
 impl Condition {
+    /// The number of the group that it names, or of the group of its node; else the first.
+    pub(crate) fn group_in(&self, cluster: &Cluster) -> Option<usize> {
+        if let Some(name) = self.group() {
+            return cluster.group_index_by_name(name);
+        }
+        let of_node = self.node().and_then(|node| cluster.group_index_of_node(node));
+        Some(of_node.unwrap_or(0))
+    }
+
+    /// Whether it holds in its group, and its value.
+    pub(crate) fn check(&self, cluster: &Cluster) -> (bool, QuantityValue) {
+        match self.group_in(cluster) {
+            Some(number) => self.holds_with_value(cluster.group_at(number)),
+            None => (false, QuantityValue::Unknown),
+        }
+    }
+
     /// Whether it holds now, and the quantity's value. With an unknown value it never holds.
     pub fn holds_with_value(&self, model: Model) -> (bool, QuantityValue) {
         self.evaluate(self.metric.current_value(model))
@@ -347,11 +365,11 @@ mod tests {
 
     use super::*;
     use crate::cluster::nodes::sample::NodeState;
-    use crate::{Group, Lab, Node};
+    use crate::{Cluster, Group, Node};
 
     #[test]
     fn conditions_are_parsed_and_evaluated() {
-        let mut model = Lab::from(Group {
+        let mut model = Cluster::from(Group {
             nodes: vec![Node::new("s1".parse().unwrap(), None)],
             ..Group::default()
         });
@@ -442,7 +460,7 @@ mod tests {
         #[test]
         fn arbitrary_input_does_not_panic(text in ".{0,80}") {
             if let Ok(condition) = text.parse::<Condition>() {
-                condition.holds_with_value(Lab::default().first_group());
+                condition.holds_with_value(Cluster::default().first_group());
                 prop_assert_eq!(condition.to_string().parse::<Condition>().map(|c| c.text), Ok(text.trim().to_owned()));
             }
         }

@@ -12,7 +12,7 @@
 //! - A *turn* is a command that the learner is asked to run. `ui/input/bindings/instructions.rs` finds its key, and
 //!   `model/commands/by_hand.rs` supplies the equivalent shell commands.
 //! - A *task* consists of a text, the steps of the lab's solution, and a *goal*. An interactive lesson skips the
-//!   solution unless the learner asks for it. `goal_queries` polls the goal and its feedback.
+//!   solution unless the learner asks for it. `goal_queries` polls the goal, and `feedback` says what is still wrong.
 //! - A *jump* resets the cluster, and then runs all steps before its target as in a headless run. `reader` handles
 //!   jumps and the other playback keys.
 //! - A *detour* is a change that the user makes outside a turn or a task. The next key then jumps to the current step.
@@ -54,6 +54,7 @@ mod actions;
 mod checks;
 mod detours;
 mod fault_experiment;
+mod feedback;
 mod following;
 mod goal_queries;
 mod mistakes;
@@ -78,110 +79,102 @@ use crate::cluster::decisions::Decision;
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use crate::cluster::messages::Effect;
 use crate::lessons::condition::Condition;
+use crate::lessons::policy::update_policy;
 use crate::lessons::script::{LEFT_TO_LEARNER, Script, Step, StepKind, StepProgress, StepResult};
-use crate::{Lab, LabStage, NodeName, Stamp};
+use crate::{Cluster, LabStage, NodeName, Stamp};
 
 /// Advances the lesson until it has to wait.
-pub(crate) fn advance_lesson(lab: &mut Lab) -> Vec<Effect> {
-    let Some(mut runner) = LessonRunner::for_active_lesson(lab) else {
+pub(crate) fn advance_lesson(lesson: &mut Script, cluster: &mut Cluster) -> Vec<Effect> {
+    let Some(mut runner) = LessonRunner::if_playing(lesson, cluster) else {
         return Vec::new();
     };
 
-    if runner.lab.shared.stage == LabStage::Live && runner.poll_reset_before_jump() {
-        detours::forget_harmless_statements(&mut runner.lab.shared);
+    if runner.cluster.shared.stage == LabStage::Live && runner.poll_reset_before_jump() {
+        detours::forget_harmless_statements(runner.script, &runner.cluster.shared);
         runner.play_until_blocked();
         runner.track_mistakes();
         runner.track_text_screen();
     }
 
-    let now = runner.now();
-    runner.script_mut().record_attempts(now);
+    runner.script.record_attempts(runner.now());
     runner.effects
 }
 
-/// A lab with a lesson in progress, and the effects that its steps have requested.
+/// A lesson in progress, its cluster, and the effects that its steps have requested.
 struct LessonRunner<'a> {
-    lab: &'a mut Lab,
+    script: &'a mut Script,
+    cluster: &'a mut Cluster,
     effects: Vec<Effect>,
 }
 
 impl<'a> LessonRunner<'a> {
-    /// None if no lesson plays.
-    fn for_active_lesson(lab: &'a mut Lab) -> Option<Self> {
-        lab.shared.script.is_some().then_some(Self {
-            lab,
+    /// None if the learner has left the lesson.
+    fn if_playing(script: &'a mut Script, cluster: &'a mut Cluster) -> Option<Self> {
+        (!script.is_suspended).then_some(Self {
+            script,
+            cluster,
             effects: Vec::new(),
         })
     }
 
-    fn script(&self) -> &Script {
-        self.lab
-            .shared
-            .script
-            .as_ref()
-            .unwrap_or_else(|| unreachable!("a lesson plays"))
-    }
-
-    fn script_mut(&mut self) -> &mut Script {
-        self.lab
-            .shared
-            .script
-            .as_mut()
-            .unwrap_or_else(|| unreachable!("a lesson plays"))
+    /// Lets the cluster know of the lesson's changes before the next command or check.
+    fn update_policy(&mut self) {
+        update_policy(Some(self.script), &mut self.cluster.shared);
     }
 
     /// The current step. The lesson must not be over.
     fn current_step(&self) -> &Step {
-        &self.script().steps[self.script().at]
+        &self.script.steps[self.script.at]
     }
 
     fn now(&self) -> Stamp {
-        self.lab.shared.now
+        self.cluster.shared.now
     }
 
     fn step_started_at(&self) -> Stamp {
-        self.script().progress.started_at().unwrap_or(self.now())
+        self.script.progress.started_at().unwrap_or(self.now())
     }
 
     fn log_to_journal(&mut self, tone: Tone, text: impl Into<String>) {
-        self.lab
+        self.cluster
             .shared
             .add_entry(JournalEntry::new(EntryKind::Lesson, tone, text.into()).by(Actor::Script));
     }
 
     fn play_until_blocked(&mut self) {
         let now = self.now();
-        self.script_mut().started_at.get_or_insert(now);
-        while !self.script().is_over() {
-            if self.script().outdated.is_some() {
+        self.script.started_at.get_or_insert(now);
+        while !self.script.is_over() {
+            if self.script.outdated.is_some() {
                 return;
             }
 
-            self.script_mut().record_chapter(now);
-            if self.script().scenes.len() < self.script().chapter_starts.len() {
-                let scene = self.lab.cluster_summary();
-                self.script_mut().scenes.push(scene);
+            self.script.record_chapter(now);
+            if self.script.scenes.len() < self.script.chapter_starts.len() {
+                let scene = self.cluster.cluster_summary();
+                self.script.scenes.push(scene);
             }
             if self.is_ahead_of_recording() || !self.try_complete_step() {
                 return;
             }
+            self.update_policy();
         }
 
-        if self.lab.shared.close_lesson_sessions() {
+        if self.cluster.shared.close_lesson_sessions() {
             self.effects.push(Effect::CloseSql);
         }
     }
 
     /// Plays the current step as far as it goes now. Returns whether the lesson has moved.
     fn try_complete_step(&mut self) -> bool {
-        if let StepProgress::Refreshing { detail, wording, .. } = self.script().progress.clone() {
+        if let StepProgress::Refreshing { detail, wording, .. } = self.script.progress.clone() {
             return self.poll_refreshing_text(detail, wording);
         }
 
-        let commands_done = self.script().progress.command_or_attempt_index();
-        let is_watching = matches!(self.script().progress, StepProgress::Watching { .. });
+        let commands_done = self.script.progress.command_or_attempt_index();
+        let is_watching = matches!(self.script.progress, StepProgress::Watching { .. });
         if self.current_step().is_solution && !self.is_left_to_the_learner() {
-            self.script_mut().record_given_away();
+            self.script.record_given_away();
         }
 
         match self.current_step().kind.clone() {
@@ -197,7 +190,7 @@ impl<'a> LessonRunner<'a> {
             StepKind::Say(_) if self.is_next_step_learner_action() => self.finish_step(true, String::new()),
             StepKind::Say(_) | StepKind::Observe(_) => self.poll_text_step(String::new()),
             StepKind::Ask(question) => self.poll_question_step(&question),
-            StepKind::Reveal(question_step) => self.poll_text_step(self.script().describe_answer(question_step)),
+            StepKind::Reveal(question_step) => self.poll_text_step(self.script.describe_answer(question_step)),
             StepKind::Do(_) | StepKind::Together(_) if self.waits_for_learner() => self.finish_if_target_is_reached(),
             StepKind::Do(_) | StepKind::Together(_) if is_watching => self.poll_target_state(),
             StepKind::Do(commands) if commands_done < commands.len() => {
@@ -205,7 +198,7 @@ impl<'a> LessonRunner<'a> {
             }
             StepKind::Together(commands) if commands_done == 0 => self.run_commands(&commands),
             StepKind::Do(_) | StepKind::Together(_) => self.on_action_succeeded(String::new()),
-            StepKind::Expect { .. } if self.script().has_given_up => self.finish_step(true, "not checked".to_owned()),
+            StepKind::Expect { .. } if self.script.has_given_up => self.finish_step(true, "not checked".to_owned()),
             StepKind::Sql(query) => self.poll_query_step(&query),
             StepKind::Wait { condition, within_ms } => self.poll_check_step(condition, within_ms, 0),
             StepKind::Expect {
@@ -219,7 +212,7 @@ impl<'a> LessonRunner<'a> {
 
     /// Lets the current step wait in this state. Returns false, since the lesson hasn't moved.
     fn keep_step_waiting(&mut self, progress: StepProgress) -> bool {
-        self.script_mut().progress = progress;
+        self.script.progress = progress;
         false
     }
 
@@ -244,7 +237,7 @@ impl<'a> LessonRunner<'a> {
             wording: user_summary,
             ..StepResult::default()
         };
-        let step = self.script().at;
+        let step = self.script.at;
         if self.decide(Decision::StepEnded { step, ok }).is_some() {
             self.end_step(result);
         } else {
@@ -254,12 +247,12 @@ impl<'a> LessonRunner<'a> {
     }
 
     fn decide(&mut self, proposal: Decision) -> Option<Decision> {
-        self.lab.shared.decisions.decide(proposal)
+        self.cluster.shared.decisions.decide(proposal)
     }
 
     fn end_step(&mut self, mut result: StepResult) {
         result.ms = self.now().ms_since(self.step_started_at());
-        result.after = self.lab.shared.journal.total_entries_written();
+        result.after = self.cluster.shared.journal.total_entries_written();
         if !result.ok {
             let name = self.current_step().name_for_result(false);
             let text = if result.detail.starts_with(name) {
@@ -274,17 +267,17 @@ impl<'a> LessonRunner<'a> {
         let conditions = step.conditions().iter().chain(&step.holds);
         let sessions: Vec<NodeName> = conditions.filter_map(Condition::session_argument).cloned().collect();
         for session in &sessions {
-            self.lab.shared.session_checked(session);
+            self.cluster.shared.session_checked(session);
         }
 
         if self.has_step_failed() {
-            self.script_mut().mistake = None;
+            self.script.mistake = None;
         }
         if result.ok && self.current_step().is_text() {
-            self.begin_text_screen(self.script().at);
+            self.begin_text_screen(self.script.at);
         }
 
-        let script = self.script_mut();
+        let script = &mut *self.script;
         script.results.push(result);
         if !script.is_fast_forwarding() {
             script.skipped_texts.remove(&script.at);
@@ -311,14 +304,14 @@ impl<'a> LessonRunner<'a> {
     /// Ends the lesson, because its next texts would be wrong. It continues for a learner who has given up a task: they
     /// know that, and get the remaining questions.
     fn end_lesson_early(&mut self) -> bool {
-        if !self.script().has_given_up && self.decide(Decision::LessonStopped).is_some() {
+        if !self.script.has_given_up && self.decide(Decision::LessonStopped).is_some() {
             self.stop_lesson();
         }
         true
     }
 
     fn stop_lesson(&mut self) {
-        let script = self.script_mut();
+        let script = &mut *self.script;
         let steps = script.steps.len();
         script.at = steps;
         script.jump = None;

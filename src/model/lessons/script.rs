@@ -38,17 +38,16 @@ mod typed;
 pub use bookmark::{Bookmark, SavedResult};
 pub use debrief::{RepairCosts, ShortestRepair};
 pub use detour::DetourCommand;
-pub use disclosure::Disclosure;
 pub use drill::Drill;
 pub use experiment::{Experiment, ExperimentRequest, FailureKind, TestFailure};
 pub use fault_experiment::{FaultTest, FaultTestRun};
 pub use feedback::{Feedback, FeedbackSource};
 pub use goal::{GoalProgress, GoalQuery, QueryReading, QueryRun};
 pub use highlight::{HighlightTarget, SCREEN_PARTS, ScreenPart};
-pub use learner::{HandIn, LearnerCommand, LearnerRecord, Solver, StepRecord};
+pub use learner::{HandIn, LearnerCommand, LearnerRecord};
 pub use mistake::{ExpectedRole, Mistake, MistakeKind};
 pub use query::{ExpectedResult, LessonQuery};
-pub use question::{HiddenEntries, QuizQuestion};
+pub use question::QuizQuestion;
 pub use repair_check::RepairTest;
 pub use revision::{Outdated, Revision};
 pub use screens::{ScreenWait, TextMoment, TextScreen};
@@ -153,6 +152,9 @@ pub struct Script {
     pub has_presenter: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub screen_wait: ScreenWait,
+    /// Whether the learner has left it for the sandbox. It can be resumed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_suspended: bool,
     /// The index of the current step; `steps.len()` when the lesson is over.
     pub at: usize,
     pub progress: StepProgress,

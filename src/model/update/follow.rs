@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use crate::Lab;
 use crate::cluster::decisions::Decision;
+use crate::cluster::decisions::step_record::StepRecord;
 use crate::cluster::failover::poll_standbys;
 use crate::commands::requests;
 use crate::lessons::playing;
-use crate::lessons::script::StepRecord;
+use crate::update::advance_lesson;
 
 type Scores = BTreeMap<usize, StepRecord>;
 
@@ -27,26 +28,29 @@ pub(super) fn follow_remaining_decisions(lab: &mut Lab) {
             Decision::StepEnded { .. }
             | Decision::LessonStopped
             | Decision::Jumped { .. }
-            | Decision::SolutionShown { .. } => playing::follow_lesson_decision(lab, &decision),
+            | Decision::SolutionShown { .. } => {
+                playing::follow_lesson_decision(lab.lesson.as_mut(), &mut lab.cluster, &decision)
+            }
             Decision::Command(..)
             | Decision::Failover { .. }
             | Decision::Refused(_)
             | Decision::Election(..)
             | Decision::Scored { .. } => lab.shared.report_drift("a decision doesn't fit its message"),
         }
-        playing::advance_lesson(lab);
+        lab.update_lesson_policy();
+        advance_lesson(lab);
     }
 }
 
 pub(super) fn scores_of(lab: &Lab) -> Scores {
-    let script = lab.shared.lesson();
+    let script = lab.lesson();
     script.map_or_default(|script| script.learner.steps.clone())
 }
 
 /// A live lab stores how a message has changed the scores. A replay discards those changes, and makes the recorded ones.
 pub(super) fn decide_scores(lab: &mut Lab, before: Scores) {
-    let shared = &mut lab.shared;
-    let Some(script) = shared.script.as_mut().or(shared.suspended_script.as_mut()) else {
+    let shared = &mut lab.cluster.shared;
+    let Some(script) = &mut lab.lesson else {
         return;
     };
 

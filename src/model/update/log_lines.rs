@@ -1,12 +1,14 @@
 //! Follows the lines of a server's log.
 
+use crate::Diagnoser;
 use crate::cluster::archive::follow as archive;
+use crate::cluster::fault_log;
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::log::events::LogEvent;
 use crate::cluster::nodes::sample::{LogLine, ServerProcess};
 use crate::cluster::nodes::standby_settings::Shortfall;
 use crate::cluster::nodes::{disk, lifecycle, recovery};
-use crate::cluster::{fault_log, wording};
+use crate::diagnosis::divergence::describe_standby_past_fork;
 use crate::{LogEntry, ModelMut, Node, NodeName};
 
 /// How many of its last lines a node keeps.
@@ -83,7 +85,7 @@ fn report_standby_past_fork(model: &mut ModelMut, name: &NodeName) {
 
     let Some(node) = model.node_mut(name) else { return };
     node.was_seen_diverged = true;
-    let text = wording::describe_standby_past_fork(model.view(), name);
+    let text = describe_standby_past_fork(Diagnoser(model.view()), name);
     model.log(EntryKind::Diverged(name.clone()), Tone::Bad, text);
 }
 

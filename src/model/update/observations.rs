@@ -5,15 +5,16 @@ use crate::cluster::failover::{late_standbys, poll_standbys, wal_counts};
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, FollowUp};
 use crate::cluster::nodes::node::{ReportedLink, SampledPosition};
+use crate::cluster::nodes::roles::reports::report_second_primary;
 use crate::cluster::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
 use crate::cluster::nodes::{lifecycle, progress, roles, subscribers};
 use crate::cluster::patroni::observations as patroni;
 use crate::cluster::replication::status::LinkStatus;
 use crate::cluster::restore::{self, copies};
 use crate::cluster::wording;
-use crate::cluster::work::commit_level;
-use crate::cluster::work::write_results;
+use crate::cluster::work::{commit_level, write_results};
 use crate::commands::requests;
+use crate::diagnosis::divergence::report_divergence;
 use crate::diagnosis::{clients, journal, old_errors};
 use crate::update::log_lines;
 use crate::vocabulary::durations::format_seconds;
@@ -242,7 +243,12 @@ fn on_sample(model: &mut ModelMut, name: &NodeName, sample: Sample) -> Vec<Effec
 
     let mut effects = match copies::follow_sample(model, name, previous.as_ref()) {
         Some(follow_up) => run(model, follow_up),
-        None => roles::follow_sample(model, name, previous.as_ref()),
+        None => {
+            let effects = roles::follow_sample(model, name, previous.as_ref());
+            report_divergence(model, name);
+            report_second_primary(model, name);
+            effects
+        }
     };
     progress::follow_sample(model, name, previous.as_ref());
     subscribers::report_changes(model, name, previous.as_ref());

@@ -1,5 +1,6 @@
 //! Completion of operations: updates the model and reports the result.
 
+use crate::Diagnoser;
 use crate::cluster::command::{Command, CommandOrigin};
 use crate::cluster::failover::poll_standbys::ElectionEnd;
 use crate::cluster::failover::{poll_standbys, promotion};
@@ -19,7 +20,12 @@ use crate::vocabulary::text::{count_with_noun, joined, singular_or_plural};
 use crate::{ExactStep, LabStage, Model, ModelMut, Node, NodeName, Op, OpId};
 
 /// Handles the end of an operation.
-pub(super) fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutcome) -> Vec<Effect> {
+pub(super) fn complete_operation(
+    model: &mut ModelMut,
+    lesson: Option<&mut Script>,
+    id: OpId,
+    outcome: OpOutcome,
+) -> Vec<Effect> {
     let Some(op) = model.shared.ops.remove(&id) else {
         model
             .shared
@@ -34,7 +40,7 @@ pub(super) fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutc
     let result = match result {
         Ok(OpOutput::Incomplete { output, broken }) => {
             incomplete = Some(describe_broken_standbys(model.view(), &op, &broken));
-            is_tolerated = lesson_tolerates_broken_standbys(model.view(), &op);
+            is_tolerated = lesson_tolerates_broken_standbys(model.view(), lesson.as_deref(), &op);
             Ok(*output)
         }
         Ok(OpOutput::StandbysPolled(answers)) => {
@@ -71,7 +77,10 @@ pub(super) fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutc
     };
     model.shared.record_result(id, failure);
     record_sql_result(model, id, &outcome);
-    record_for_lesson(model, &op, &outcome);
+    let mut script = lesson.filter(|lesson| !lesson.is_suspended);
+    if let Some(script) = &mut script {
+        record_for_lesson(script, &op, &outcome);
+    }
 
     if let Some(command) = &op.command {
         let facts = command.facts();
@@ -100,7 +109,7 @@ pub(super) fn complete_operation(model: &mut ModelMut, id: OpId, outcome: OpOutc
             };
             let effects = handler.on_success(model, &ended);
             if let OpOutput::Sql(result) = output
-                && let Some(script) = &model.shared.script
+                && let Some(script) = script
                 && script.should_retry(id, result, model.shared.now)
             {
                 return effects;
@@ -145,8 +154,8 @@ fn explain_failure(model: Model, op: &Op, error: ErrorReport) -> ErrorReport {
 
 /// A lesson may leave a standby broken on purpose, to prepare a task. The command still fails for `replab do`, and for
 /// a step that expects it to.
-fn lesson_tolerates_broken_standbys(model: Model, op: &Op) -> bool {
-    let Some(step) = model.shared.lesson().and_then(Script::current_step) else {
+fn lesson_tolerates_broken_standbys(model: Model, lesson: Option<&Script>, op: &Op) -> bool {
+    let Some(step) = lesson.and_then(Script::current_step) else {
         return false;
     };
     let is_from_step = op.origin == CommandOrigin::Script || (op.origin == CommandOrigin::User && step.by_learner);
@@ -172,9 +181,8 @@ fn record_sql_result(model: &mut ModelMut, id: OpId, outcome: &OpOutcome) {
 }
 
 /// The lesson shows the error of the learner's command, and keeps the output of its own shell commands.
-fn record_for_lesson(model: &mut ModelMut, op: &Op, outcome: &OpOutcome) {
+fn record_for_lesson(script: &mut Script, op: &Op, outcome: &OpOutcome) {
     let Some(command) = &op.command else { return };
-    let Some(script) = &mut model.shared.script else { return };
     match (op.origin, &outcome.result, command.shell_line()) {
         (CommandOrigin::User, Err(why), _) => script.last_error = Some(format!("{command}: {why}")),
         (CommandOrigin::Script, Ok(OpOutput::Printed(output)), Some(line)) => script.record_output(line, output),
@@ -244,7 +252,7 @@ fn with_logged_error(model: Model, op: &Op, why: String) -> String {
         .filter(|node| node.is_down() && node.state_since >= op.since);
     let mut concerned = ended.chain(model.nodes.iter().filter(is_to_stream));
 
-    match concerned.find_map(|node| describe_error_since(model, node, op.since)) {
+    match concerned.find_map(|node| describe_error_since(Diagnoser(model), node, op.since)) {
         Some(error) => format!("{why} ({error})"),
         None => why,
     }
@@ -254,7 +262,7 @@ fn with_logged_error(model: Model, op: &Op, why: String) -> String {
 fn describe_broken_standbys(model: Model, op: &Op, broken: &[(NodeName, String)]) -> String {
     let reasons = joined(broken.iter().map(|(_, why)| why), ", and ");
     let mut nodes = broken.iter().filter_map(|(name, _)| model.node(name));
-    match nodes.find_map(|node| describe_error_since(model, node, op.since)) {
+    match nodes.find_map(|node| describe_error_since(Diagnoser(model), node, op.since)) {
         Some(error) => format!("the change was made, but {reasons} ({error})"),
         None => format!("the change was made, but {reasons}"),
     }

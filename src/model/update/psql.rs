@@ -2,13 +2,13 @@
 //! it, and it has no action.
 
 use crate::cluster::command::{Command, CommandOrigin, Sql};
-use crate::cluster::messages::{Effect, OpOutcome, OpOutput};
+use crate::cluster::messages::{Effect, Msg, OpOutcome, OpOutput};
 use crate::cluster::nodes::psql::{ConnectionId, PsqlEvent, PsqlSession};
 use crate::cluster::nodes::sql_result::{SessionState, SqlResult};
 use crate::cluster::nodes::statements::{Execution, PsqlOrigin};
 use crate::commands::requests::start_admitted_command;
 use crate::lessons::playing;
-use crate::update::outcomes;
+use crate::update::pass_to_group;
 use crate::{ExactStep, Lab, OpId};
 
 pub(super) fn on_event(lab: &mut Lab, id: ConnectionId, event: PsqlEvent) -> Vec<Effect> {
@@ -50,8 +50,10 @@ fn start_statement(lab: &mut Lab, id: ConnectionId, text: String) -> Option<()> 
         database: connection.database,
     });
 
-    playing::on_user_command(lab, &command, &[op], None);
-    playing::record_learners_command(lab, &command, false);
+    if let Some(lesson) = &mut lab.lesson {
+        playing::on_user_command(lesson, &mut lab.cluster, &command, &[op], None);
+        playing::record_learners_command(lesson, lab.cluster.shared.now, &command, false);
+    }
     Some(())
 }
 
@@ -77,5 +79,5 @@ fn end_statement(
     };
 
     lab.shared.record_execution(op_id, execution);
-    Some(lab.with_group(group, |model| outcomes::complete_operation(model, op_id, outcome)))
+    Some(pass_to_group(lab, group, Msg::Done(op_id, outcome)))
 }

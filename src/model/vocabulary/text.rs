@@ -165,6 +165,12 @@ pub fn is_setting_name(name: &str) -> bool {
     name.len() <= 63 && name.split('.').count() <= 2 && name.split('.').all(part)
 }
 
+/// The last four lines of a program's output, as one line for the journal.
+pub fn summarize_output(output: &str) -> String {
+    let lines: Vec<&str> = output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    lines[lines.len().saturating_sub(4)..].join(" / ")
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -8,7 +8,7 @@ use replab_model::cluster::work::loss_status::{ChangeLoss, Loss};
 use replab_model::cluster::work::verdict::Verdict;
 use replab_model::lessons::condition::{Metric, QuantityValue};
 use replab_model::vocabulary::text::count_with_noun;
-use replab_model::{Lab, LabStage, Model, Node, NodeName, Stamp};
+use replab_model::{Lab, LabModel, LabStage, Node, NodeName, Stamp};
 use replab_scenario::draft::DraftStep;
 
 /// A draft shows a blocked commit or a growing lag for as long as the user did, but not longer than this.
@@ -107,7 +107,7 @@ impl History {
         facts.into_iter().map(&mut with_time).collect()
     }
 
-    fn finished_burst(&self, model: Model) -> Option<Fact> {
+    fn finished_burst(&self, model: LabModel) -> Option<Fact> {
         let pending = of_group("pending", model);
         let is_finished = self.bursts > 0 && !has_steady_writes(model) && number(&pending, model)? == 0.0;
         is_finished.then(|| Fact {
@@ -120,7 +120,7 @@ impl History {
         })
     }
 
-    fn rows(&self, lab: &Lab, model: Model) -> Vec<Fact> {
+    fn rows(&self, lab: &Lab, model: LabModel) -> Vec<Fact> {
         let Some(watch) = &lab.shared.watch else {
             return Vec::new();
         };
@@ -198,7 +198,7 @@ impl History {
         checks
     }
 
-    fn check_of_loss(&self, model: Model, has_lost: bool) -> Option<DraftStep> {
+    fn check_of_loss(&self, model: LabModel, has_lost: bool) -> Option<DraftStep> {
         let lost = of_group("lost", model);
         match (has_lost, self.had_lagging_standby) {
             (false, _) => Some(DraftStep::Expect(format!("{lost} = 0"))),
@@ -209,7 +209,7 @@ impl History {
 }
 
 /// The user's own transactions are counted in the background.
-fn check_of_lost_transactions(model: Model) -> Option<DraftStep> {
+fn check_of_lost_transactions(model: LabModel) -> Option<DraftStep> {
     let quantity = of_group("lost_transactions", model);
     let count = number(&quantity, model)?;
     (count > 0.0).then(|| super::wait_step(format!("{quantity} = {count}"), 0))
@@ -237,7 +237,7 @@ pub(super) fn has_elected_primary(lab: &Lab) -> bool {
     lab.group_count() == 1 && last.is_some_and(|change| change.kind == ChangeKind::Failover)
 }
 
-fn new_primary(model: Model) -> Option<Fact> {
+fn new_primary(model: LabModel) -> Option<Fact> {
     let change = model.last_promotion()?;
     let handover = of_group("handover", model);
     let status = word(&handover, model)?;
@@ -270,7 +270,7 @@ fn new_primary(model: Model) -> Option<Fact> {
     })
 }
 
-fn commits(model: Model) -> Fact {
+fn commits(model: LabModel) -> Fact {
     let longest_wait = of_group("longest_wait", model);
     // A client that is cut off is blocked too, but no server sees its commit waiting.
     let wait_ms = number(&longest_wait, model);
@@ -297,7 +297,7 @@ fn commits(model: Model) -> Fact {
     }
 }
 
-fn lags(model: Model) -> Vec<Fact> {
+fn lags(model: LabModel) -> Vec<Fact> {
     let mut facts = Vec::new();
     if model.has_blocked_commits() || !model.primary_node().is_some_and(Node::is_responding) {
         return facts;
@@ -340,7 +340,7 @@ fn lags(model: Model) -> Vec<Fact> {
     facts
 }
 
-fn streaming(model: Model) -> Option<Fact> {
+fn streaming(model: LabModel) -> Option<Fact> {
     let quantity = of_group("streaming", model);
     let count = number(&quantity, model)? as u64;
     let standbys = model.nodes.iter().filter(|node| node.is_standby() && node.is_running());
@@ -355,7 +355,7 @@ fn streaming(model: Model) -> Option<Fact> {
     })
 }
 
-fn copies(model: Model) -> Option<Fact> {
+fn copies(model: LabModel) -> Option<Fact> {
     let found = word("copies", model).filter(|found| found != "unknown")?;
     Some(Fact {
         subject: "copies".to_owned(),
@@ -367,7 +367,7 @@ fn copies(model: Model) -> Option<Fact> {
     })
 }
 
-fn has_steady_writes(model: Model) -> bool {
+fn has_steady_writes(model: LabModel) -> bool {
     model.writer.plan.clients > 0 && !model.writer.plan.paused
 }
 
@@ -377,22 +377,22 @@ pub(super) fn shown_seconds(ms: u64) -> u64 {
 }
 
 /// The quantity with its group, if the lab has several.
-fn of_group(quantity: &str, model: Model) -> String {
+fn of_group(quantity: &str, model: LabModel) -> String {
     match &model.group_name {
         Some(group) => format!("{quantity}({group})"),
         None => quantity.to_owned(),
     }
 }
 
-fn number(metric: &str, model: Model) -> Option<f64> {
-    match metric.parse::<Metric>().ok()?.current_value(model) {
+fn number(metric: &str, model: LabModel) -> Option<f64> {
+    match metric.parse::<Metric>().ok()?.current_value(model.state()) {
         QuantityValue::Number(number) => Some(number),
         _ => None,
     }
 }
 
-fn word(metric: &str, model: Model) -> Option<String> {
-    match metric.parse::<Metric>().ok()?.current_value(model) {
+fn word(metric: &str, model: LabModel) -> Option<String> {
+    match metric.parse::<Metric>().ok()?.current_value(model.state()) {
         QuantityValue::Text(word) => Some(word),
         _ => None,
     }

@@ -106,7 +106,7 @@ impl DryRun {
         if command.has_primary_alias() && !self.knows_primary {
             return None;
         }
-        routing::resolve_primary(self.lab.first_group(), command).ok()
+        routing::resolve_primary(self.lab.first_group().state(), command).ok()
     }
 
     /// Plays a command, even one that the lab would refuse. If it `may_fail`, its effect is unknown afterwards.
@@ -126,7 +126,7 @@ impl DryRun {
         }
         let Some(command) = &self.resolve_primary(command) else {
             // It may have hit any node.
-            let guess = routing::resolve_primary(self.lab.first_group(), command).unwrap_or(command.clone());
+            let guess = routing::resolve_primary(self.lab.first_group().state(), command).unwrap_or(command.clone());
             if !guess.has_primary_alias() {
                 self.simulate_command(&guess, true);
             }

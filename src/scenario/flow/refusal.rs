@@ -1,10 +1,12 @@
 //! Asks the lab's own validation whether it refuses a command, however the steps before it turn out.
 
+use replab_model::Cluster;
 use replab_model::cluster::command::{Command, CommandFacts, NodeScope};
 use replab_model::cluster::network::links::{LinkEnd, LinkFaultKind, LinkSelector, Links};
 use replab_model::cluster::nodes::sample::{NodeState, Role, SenderRow};
 use replab_model::cluster::nodes::standby_settings::Shortfall;
 use replab_model::commands::admit::check_admission;
+use replab_model::commands::patroni::managed::why_patroni_refuses;
 use replab_model::{Lab, Node, NodeName};
 
 use super::dry_run::{DryRun, set_replay_paused, set_role};
@@ -24,7 +26,7 @@ struct Guess<'a> {
 pub(super) fn reason_if_certainly_refused(run: &DryRun, command: &Command) -> Option<String> {
     // Patroni stops, starts and promotes servers at any time.
     if run.is_under_patroni() {
-        return command.why_patroni_refuses();
+        return why_patroni_refuses(&command);
     }
     let command = &run.resolve_primary(command)?;
 
@@ -51,7 +53,7 @@ pub(super) fn reason_if_certainly_refused(run: &DryRun, command: &Command) -> Op
                     };
                     let lab = lab_for_guess(run, &facts, &guess);
 
-                    let Err(reason) = check_admission(lab.first_group(), command) else {
+                    let Err(reason) = check_admission(lab.first_group().state(), command) else {
                         return None;
                     };
                     first_reason.get_or_insert(reason);
@@ -87,7 +89,8 @@ fn possible_primaries<'a>(run: &'a DryRun, facts: &CommandFacts) -> Vec<&'a Node
 fn lab_for_guess(run: &DryRun, facts: &CommandFacts, guess: &Guess<'_>) -> Lab {
     let is_healthy = guess.is_healthy || (facts.names.is_empty() && run.is_fault_free());
     let mut lab = run.lab.clone();
-    let group = &mut lab.groups[0];
+    let Cluster { shared, groups } = &mut *lab;
+    let group = &mut groups[0];
     group.primary = Some(guess.primary.clone());
     if group.writer.follows {
         group.writer.plan.target = None;
@@ -142,12 +145,12 @@ fn lab_for_guess(run: &DryRun, facts: &CommandFacts, guess: &Guess<'_>) -> Lab {
 
     // Only commands about links are validated against the links' faults, because a learner may have healed them.
     if !(run.knows_links && facts.crosses_groups) {
-        lab.shared.links = Links::default();
+        shared.links = Links::default();
         if !is_healthy {
             // Any fault lets `heal` run, and this one hinders no other command.
             for name in group.node_names() {
                 let pairs = LinkSelector::Of(LinkEnd::Node(name.clone())).directed_pairs(group.node_names());
-                lab.shared.links.inject(pairs, LinkFaultKind::Refuse);
+                shared.links.inject(pairs, LinkFaultKind::Refuse);
             }
         }
     }

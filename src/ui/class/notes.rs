@@ -7,8 +7,9 @@ use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
+use replab_model::Lab;
 use replab_model::lessons::script::{Script, StepKind, StepProgress};
-use replab_model::{Shared, Stamp, escape_control_chars};
+use replab_model::{Stamp, escape_control_chars};
 use serde::{Deserialize, Serialize};
 
 use crate::class::Schedule;
@@ -63,8 +64,8 @@ pub struct Notes {
 impl Notes {
     /// The notes of the lesson that is running; None without one. For homework they show no more than its screen does,
     /// because the student can open them.
-    pub fn for_running_lesson(lab: &Shared) -> Option<Self> {
-        let script = lab.script.as_ref()?;
+    pub fn for_running_lesson(lab: &Lab) -> Option<Self> {
+        let script = lab.script()?;
         let at = script.current_index();
         let note = |step: usize| {
             if script.is_homework() {
@@ -90,7 +91,7 @@ impl Notes {
             step: script.page_number_of_step(at),
             steps: script.page_number_of_step(script.steps.len()),
             current_step: describe_step(script, at).unwrap_or_else(|| "the lesson is over".to_owned()),
-            state: playback_state_label(script, lab.now).to_owned(),
+            state: playback_state_label(script, lab.shared.now).to_owned(),
             text: crate::panels::lesson::text::text(script),
             chapter_number: script.chapter_of(at).map_or(0, |(number, _)| number),
             note: (from..=at).rev().find_map(note),

@@ -2,7 +2,7 @@
 
 use replab_model::cluster::messages::Playback;
 use replab_model::lessons::script::{Script, Step};
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 
 use crate::input::keys::{Intent, Key, QuitMode};
 use crate::panels::lesson;
@@ -25,8 +25,8 @@ impl View {
         script.has_presenter && self.past.is_none()
     }
 
-    pub(crate) fn presenter_step(&self, model: Model) -> Option<PresenterStep> {
-        let script = model.shared.script.as_ref()?;
+    pub(crate) fn presenter_step(&self, model: LabModel) -> Option<PresenterStep> {
+        let script = model.script()?;
         let now = model.shared.now;
         let is_off_course =
             script.offers_rebuild(now) || script.shown_mistake(now).is_some() || script.fatal_step_index().is_some();
@@ -82,7 +82,7 @@ impl View {
 
     /// The key that PgDn or PgUp stands for in a lesson. They still scroll the journal, and a text that has more pages.
     pub(crate) fn translate_page_key(&self, lab: &Lab, key: Key) -> Key {
-        if lab.shared.script.is_none() || self.focus == Panel::Journal || self.past.is_some() {
+        if lab.script().is_none() || self.focus == Panel::Journal || self.past.is_some() {
             return key;
         }
 

@@ -50,7 +50,7 @@ pub const TABLE: &[KeyBinding] = &[
     Node.new_binding(
         &[C('k')],
         "kill",
-        Action(|m, v| Ok(PowerAction::Kill.command_for(selected_node_name(m, v)?))),
+        Action(|m, v| Ok(Command::power(PowerAction::Kill, selected_node_name(m, v)?))),
     )
     .hint(2)
     .help("kill the node, as a crash would (SIGKILL)"),

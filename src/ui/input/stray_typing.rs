@@ -3,7 +3,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::style::Style;
-use replab_model::Model;
+use replab_model::LabModel;
 
 use crate::input::keys::Key;
 use crate::text::prose;
@@ -26,7 +26,7 @@ pub struct PressedLetter {
 impl View {
     /// Returns the first letter of a word, if this key is its second. The caller then lets [`Self::catch_typing`] take
     /// over.
-    pub(crate) fn first_letter_of_word(&mut self, model: Model, key: Key) -> Option<char> {
+    pub(crate) fn first_letter_of_word(&mut self, model: LabModel, key: Key) -> Option<char> {
         let before = self.last_letter.take();
         let at_ms = self.key_pressed_at_ms.take()?;
         let Key::Char(letter) = key else { return None };
@@ -42,7 +42,7 @@ impl View {
 
         let is_for_lab = self.windows.is_empty() && self.past.is_none() && self.focused_terminal().is_none();
         let may_begin_word = letter.is_alphabetic() || letter == '\\';
-        if may_begin_word && model.shared.script.is_some() && is_for_lab {
+        if may_begin_word && model.script().is_some() && is_for_lab {
             self.last_letter = Some(PressedLetter { letter, at_ms });
         }
         None
@@ -83,7 +83,7 @@ impl Window for StrayTypingWindow {
         "a notice"
     }
 
-    fn draw(&self, buf: &mut Buffer, _: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, _: LabModel, view: &View) {
         let theme = &view.theme;
         let inner = draw_window_frame(
             buf,
@@ -101,7 +101,7 @@ impl Window for StrayTypingWindow {
         widgets::lines(buf, inner, lines);
     }
 
-    fn key(&mut self, key: Key, _: Model, _: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, _: LabModel, _: &mut View) -> WindowOutcome {
         match key {
             // The command continues on the next line.
             Key::Enter if self.typed.ends_with('\\') => {

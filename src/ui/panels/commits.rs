@@ -10,7 +10,7 @@ use replab_model::cluster::nodes::sample::NodeState;
 use replab_model::cluster::replication::sync_rule::{CandidateState, SyncCandidate, SyncRule};
 use replab_model::cluster::replication::waiting_commits::BlockedCommit;
 use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::{Model, Node};
+use replab_model::{LabModel, Node};
 
 use crate::panels::lesson::mentions::Mentions;
 use crate::panels::{detection, rule_text};
@@ -23,7 +23,7 @@ use crate::widgets::{self, Cell};
 /// The step of a commit at which its client learns of it.
 const ANSWER_STEP: &str = "answer to the client";
 
-pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Shortfall {
+pub(crate) fn render(buf: &mut Buffer, area: Rect, model: LabModel, view: &View) -> Shortfall {
     let theme = &view.theme;
     let waits = model.blocked_commits();
     let group = model
@@ -65,7 +65,7 @@ fn draw_blocked_commits(
     area: Rect,
     waits: &[BlockedCommit],
     awaited_standbys: &str,
-    model: Model,
+    model: LabModel,
     view: &View,
 ) -> Shortfall {
     let theme = &view.theme;
@@ -128,7 +128,7 @@ fn local_flush_label(wait: &BlockedCommit, wide: bool) -> &'static str {
 
 /// What a commit waits for. `awaited_standbys` names the standbys whose answers commits need, and is empty if there are
 /// none.
-fn describe_wait_reason(wait: &BlockedCommit, awaited_standbys: &str, model: Model, wide: bool) -> String {
+fn describe_wait_reason(wait: &BlockedCommit, awaited_standbys: &str, model: LabModel, wide: bool) -> String {
     if !wait.listed {
         format!("waiting for {} to respond", server_name(model))
     } else if awaited_standbys.is_empty() {
@@ -141,12 +141,12 @@ fn describe_wait_reason(wait: &BlockedCommit, awaited_standbys: &str, model: Mod
     }
 }
 
-fn server_name(model: Model<'_>) -> &str {
+fn server_name(model: LabModel<'_>) -> &str {
     model.group.write_target_name().map_or("the primary", |p| p.as_str())
 }
 
 /// Draws why no commit waits, and below it the steps of a commit if they fit.
-fn draw_idle(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) {
+fn draw_idle(buf: &mut Buffer, inner: Rect, model: LabModel, theme: &Theme) {
     let width = usize::from(inner.width);
     let mut lines = prose::wrap(&explain_no_waiting_commits(model), theme.dim, width);
     let steps = if model.write_target_node().is_some_and(Node::is_responding) {
@@ -172,7 +172,7 @@ fn draw_idle(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) {
 }
 
 /// What happens between COMMIT and the answer to the client, in order, under the current rule and commit level.
-fn describe_commit_steps(model: Model) -> Vec<String> {
+fn describe_commit_steps(model: LabModel) -> Vec<String> {
     let commit = "COMMIT".to_owned();
     let flush = format!("{} flushes it", server_name(model));
     let answer = ANSWER_STEP.to_owned();
@@ -193,7 +193,7 @@ fn describe_commit_steps(model: Model) -> Vec<String> {
 }
 
 /// Which standbys confirm a commit, and how: "s1 flushes it", or "2 of s1, s2, s3 flush it".
-fn describe_confirmation_step(model: Model, rule: &SyncRule, level: CommitLevel) -> String {
+fn describe_confirmation_step(model: LabModel, rule: &SyncRule, level: CommitLevel) -> String {
     let candidates = model.sync_candidates(rule);
     let all_names = || match candidates.as_slice() {
         [] => "no connected standby".to_owned(),
@@ -225,7 +225,7 @@ fn confirmation_verb(level: CommitLevel, is_singular: bool) -> &'static str {
     }
 }
 
-fn explain_no_waiting_commits(model: Model) -> String {
+fn explain_no_waiting_commits(model: LabModel) -> String {
     let Some(server) = model.write_target_node() else {
         return "There is no primary.".to_owned();
     };
@@ -244,7 +244,7 @@ fn explain_no_waiting_commits(model: Model) -> String {
 }
 
 /// How long blocked commits will wait, or until what. `with_setting` adds the name and value of a timeout.
-pub(crate) fn describe_outlook(model: Model, with_setting: bool) -> Option<String> {
+pub(crate) fn describe_outlook(model: LabModel, with_setting: bool) -> Option<String> {
     let Some((countdown, _)) = running_timeout(model) else {
         return blocked_reason(model);
     };
@@ -256,14 +256,14 @@ pub(crate) fn describe_outlook(model: Model, with_setting: bool) -> Option<Strin
 }
 
 /// The timeout after which the primary gives up on a required standby, and the milliseconds that are left of it.
-fn running_timeout(model: Model) -> Option<(TimeoutCountdown, u64)> {
+fn running_timeout(model: LabModel) -> Option<(TimeoutCountdown, u64)> {
     let countdown = model.sync_standby_countdown()?;
     let left_ms = countdown.left_ms()?;
     Some((countdown, left_ms))
 }
 
 /// [`describe_outlook`], with a bar for the timeout in a wide panel.
-fn wait_outlook_lines(model: Model, width: u16, theme: &Theme) -> Vec<Line<'static>> {
+fn wait_outlook_lines(model: LabModel, width: u16, theme: &Theme) -> Vec<Line<'static>> {
     let wide = width >= 60;
     let Some(text) = describe_outlook(model, wide) else {
         return Vec::new();
@@ -279,7 +279,7 @@ fn wait_outlook_lines(model: Model, width: u16, theme: &Theme) -> Vec<Line<'stat
 }
 
 /// What happens to waiting commits once the primary has given up on this standby.
-fn describe_after_standby_drop(model: Model, dropped_standby: &str) -> String {
+fn describe_after_standby_drop(model: LabModel, dropped_standby: &str) -> String {
     let Some(rule) = model.write_target_rule() else {
         return "then the rule decides".to_owned();
     };
@@ -320,7 +320,7 @@ fn describe_after_standby_drop(model: Model, dropped_standby: &str) -> String {
 }
 
 /// Why commits wait when no timeout is running.
-fn blocked_reason(model: Model) -> Option<String> {
+fn blocked_reason(model: LabModel) -> Option<String> {
     let server = model.write_target_node()?;
     if !server.is_responding() {
         return Some(format!(

@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Span;
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::work::comparison::{ComparisonColumn, ComparisonTable};
 
 use crate::panels::lesson::mentions::Mentions;
@@ -19,7 +19,7 @@ const MAX_BAR_WIDTH: u16 = 40;
 const NARROW: u16 = 60;
 const MAX_NAME_WIDTH: usize = 26;
 
-pub(crate) fn title(model: Model) -> String {
+pub(crate) fn title(model: LabModel) -> String {
     model
         .shared
         .comparisons
@@ -27,7 +27,7 @@ pub(crate) fn title(model: Model) -> String {
         .map_or("Compared".to_owned(), |table| format!("Compared · {}", table.subject))
 }
 
-pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -> Shortfall {
+pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: LabModel, view: &View) -> Shortfall {
     let theme = &view.theme;
     let Some(table) = model.shared.comparisons.last() else {
         widgets::draw_placeholder(buf, inner, "No comparison yet. Try `compare statements`.", theme);
@@ -41,7 +41,7 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -
     }
 
     // A lesson's text says how to read the table, and only needs the columns that it mentions.
-    let is_in_lesson = model.shared.script.is_some() && view.focus != Panel::Compared;
+    let is_in_lesson = model.script().is_some() && view.focus != Panel::Compared;
     let mentions = Mentions::in_current_lesson(model);
     let is_mentioned = |column: ComparisonColumn| column.short_heading().split(' ').all(|word| mentions.contains(word));
     let widths = Widths::of(table, inner.width, |column| !is_in_lesson || is_mentioned(column));

@@ -5,7 +5,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::widgets::{Borders, Widget};
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 
 use crate::input::keys::KeyInput;
 use crate::panels::terminal::{self, ExpectedKey};
@@ -36,8 +36,8 @@ impl View {
     }
 
     /// The key to press before Space or a digit reaches the lesson. None if they do now, as from an empty prompt.
-    pub(crate) fn key_back_to_lesson(&self, model: Model) -> Option<&'static str> {
-        let script = model.shared.script.as_ref()?;
+    pub(crate) fn key_back_to_lesson(&self, model: LabModel) -> Option<&'static str> {
+        let script = model.script()?;
         if !self.windows.is_empty() {
             return Some("Esc");
         }
@@ -113,7 +113,7 @@ pub(crate) fn draw_title(buf: &mut Buffer, area: Rect, title: String, has_keys: 
 
 /// The last line while the console has the keys: the few keys that aren't typed. A terminal that has lent its rows to the
 /// lesson keeps its title here.
-pub(crate) fn draw_key_hints(buf: &mut Buffer, screen: &ScreenLayout, model: Model, view: &View) {
+pub(crate) fn draw_key_hints(buf: &mut Buffer, screen: &ScreenLayout, model: LabModel, view: &View) {
     let theme = &view.theme;
     let mut hints = Vec::new();
     let keys = match view.focused_terminal() {

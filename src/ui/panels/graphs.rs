@@ -6,12 +6,12 @@ use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::Span;
+use replab_model::cluster::incident::lanes::{LaneState, SpanDetail};
 use replab_model::cluster::journal::{Actor, JournalEntry};
 use replab_model::cluster::work::history::ChartPoint;
-use replab_model::diagnosis::incident::lanes::{LaneState, SpanDetail};
 use replab_model::lessons::script::Script;
 use replab_model::vocabulary::time_axis::TimeAxis;
-use replab_model::{Lab, Model, NodeName, Stamp};
+use replab_model::{Lab, LabModel, NodeName, Stamp};
 
 use crate::panels::latency;
 use crate::screen::layout;
@@ -39,7 +39,7 @@ const MAX_MARK_WIDTH: usize = 20;
 
 /// The points of a graph.
 struct GraphData<'a> {
-    model: Model<'a>,
+    model: LabModel<'a>,
     points: Vec<&'a ChartPoint>,
     moments: Vec<Stamp>,
     axis: TimeAxis,
@@ -65,7 +65,7 @@ pub(crate) fn show_lag_or_switch_unit(lab: &Lab, view: &mut View) {
     }
 }
 
-pub(crate) fn draw_lag(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
+pub(crate) fn draw_lag(buf: &mut Buffer, inner: Rect, model: LabModel, view: &View) {
     if model.nodes.len() < 2 {
         widgets::draw_placeholder(buf, inner, "No standby. `a` adds one.", &view.theme);
     } else if view.zoom && inner.height >= STACKED_HEIGHT {
@@ -75,16 +75,16 @@ pub(crate) fn draw_lag(buf: &mut Buffer, inner: Rect, model: Model, view: &View)
     }
 }
 
-pub(crate) fn draw_latency(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
+pub(crate) fn draw_latency(buf: &mut Buffer, inner: Rect, model: LabModel, view: &View) {
     draw_stacked(buf, inner, model, view, &[latency_graph]);
 }
 
-pub(crate) fn draw_throughput(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
+pub(crate) fn draw_throughput(buf: &mut Buffer, inner: Rect, model: LabModel, view: &View) {
     draw_stacked(buf, inner, model, view, &[throughput_graph]);
 }
 
 /// Graphs of equal height above one time axis. The first gets the spare rows, and the labels of the marks.
-fn draw_stacked(buf: &mut Buffer, inner: Rect, model: Model, view: &View, graphs: &[DrawGraph]) {
+fn draw_stacked(buf: &mut Buffer, inner: Rect, model: LabModel, view: &View, graphs: &[DrawGraph]) {
     if inner.width < GUTTER + 3 || inner.is_empty() {
         return;
     }
@@ -132,8 +132,8 @@ fn draw_stacked(buf: &mut Buffer, inner: Rect, model: Model, view: &View, graphs
 }
 
 /// While a lesson's text is about a graph, what happened just before it doesn't scroll away.
-fn start_for_text(model: Model) -> Option<Stamp> {
-    let script = model.shared.script.as_ref()?;
+fn start_for_text(model: LabModel) -> Option<Stamp> {
+    let script = model.script()?;
     let mut highlighted = script.highlights().iter().filter_map(Panel::for_highlight);
     highlighted.find(|panel| matches!(panel, Panel::Lag | Panel::Latency | Panel::Throughput))?;
 
@@ -306,9 +306,9 @@ fn format_axis_micros(us: f64) -> String {
 
 /// The latest events from `start` on, oldest first: commands that the journal shows, and promotions and stops that no
 /// command explains.
-fn event_marks(model: Model, start: Stamp) -> Vec<(Stamp, String)> {
+fn event_marks(model: LabModel, start: Stamp) -> Vec<(Stamp, String)> {
     let journal = &model.shared.journal;
-    let hidden = model.shared.script.as_ref().map(Script::hidden_journal_entries);
+    let hidden = model.script().map(Script::hidden_journal_entries);
     let newest_first = (0..journal.total_entries_written()).rev().zip(journal.entries().rev());
     let commands = newest_first
         .take_while(|(_, entry)| entry.at >= start)

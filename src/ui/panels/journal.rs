@@ -2,7 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::journal::{Actor, JournalEntry};
 use replab_model::lessons::script::Script;
 use replab_model::vocabulary::steps::join_steps;
@@ -18,7 +18,7 @@ const TIME_WIDTH: u16 = 7;
 /// An entry's number, the entry, and its sentence line by line.
 type VisibleEntry<'a> = (usize, &'a JournalEntry, Vec<String>);
 
-pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: LabModel, view: &View) {
     if model.shared.journal.total_entries_written() == 0 {
         return widgets::draw_placeholder(buf, inner, "Nothing has happened yet.", &view.theme);
     }
@@ -39,7 +39,7 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) {
 }
 
 /// The number of the entry in this row of the screen; `area` is the panel's.
-pub(crate) fn entry_number_at(area: Rect, model: Model, view: &View, y: u16) -> Option<usize> {
+pub(crate) fn entry_number_at(area: Rect, model: LabModel, view: &View, y: u16) -> Option<usize> {
     let inner = widgets::inside_border(area);
     let mut rows = visible_entries(inner, model, view)
         .into_iter()
@@ -47,14 +47,14 @@ pub(crate) fn entry_number_at(area: Rect, model: Model, view: &View, y: u16) -> 
     rows.nth(usize::from(y.checked_sub(inner.y)?))
 }
 
-fn selected_entry_number(model: Model, view: &View) -> Option<usize> {
+fn selected_entry_number(model: LabModel, view: &View) -> Option<usize> {
     view.journal
         .and_then(|n| model.visible_journal_entry(n))
         .map(|(n, _)| n)
 }
 
 /// The entries that fit, the newest at the bottom; a cursor further back scrolls to its entry.
-fn visible_entries<'a>(inner: Rect, model: Model<'a>, view: &View) -> Vec<VisibleEntry<'a>> {
+fn visible_entries<'a>(inner: Rect, model: LabModel<'a>, view: &View) -> Vec<VisibleEntry<'a>> {
     let journal = &model.shared.journal;
     let end = journal.total_entries_written();
     let numbered = || (end - journal.entries().len()..end).zip(journal.entries());
@@ -75,9 +75,9 @@ fn visible_entries<'a>(inner: Rect, model: Model<'a>, view: &View) -> Vec<Visibl
 fn entries_until_full<'a>(
     entries: impl Iterator<Item = (usize, &'a JournalEntry)>,
     inner: Rect,
-    model: Model,
+    model: LabModel,
 ) -> Vec<VisibleEntry<'a>> {
-    let hidden = model.shared.script.as_ref().map(Script::hidden_journal_entries);
+    let hidden = model.script().map(Script::hidden_journal_entries);
     let mut fitting = Vec::new();
     let mut used = 0;
     for (number, entry) in entries {
@@ -97,14 +97,14 @@ fn entries_until_full<'a>(
 }
 
 /// Whether a journal panel of this area can show the whole entry.
-pub(crate) fn fits_entry(area: Rect, entry: &JournalEntry, model: Model) -> bool {
+pub(crate) fn fits_entry(area: Rect, entry: &JournalEntry, model: LabModel) -> bool {
     let inner = widgets::inside_border(area);
     let (text_width, _) = text_and_steps_widths(entry, inner.width, model);
     wrap_entry_text(&entry.text, text_width).len() <= usize::from(inner.height)
 }
 
 /// The longest author's name in this lab.
-fn author_width(model: Model) -> u16 {
+fn author_width(model: LabModel) -> u16 {
     let longest = if model.patroni.is_some() {
         Actor::Patroni
     } else {
@@ -114,7 +114,7 @@ fn author_width(model: Model) -> u16 {
 }
 
 /// Columns of the sentence and of the steps.
-fn text_and_steps_widths(entry: &JournalEntry, width: u16, model: Model) -> (u16, u16) {
+fn text_and_steps_widths(entry: &JournalEntry, width: u16, model: LabModel) -> (u16, u16) {
     // The moment, its author, the sign, and a blank after each.
     let prefix_width = TIME_WIDTH + author_width(model) + 1 + 3;
     let available = width.saturating_sub(prefix_width);
@@ -133,7 +133,7 @@ fn wrap_entry_text(text: &str, width: u16) -> Vec<String> {
     }
 }
 
-fn draw_entry(buf: &mut Buffer, area: Rect, entry: &JournalEntry, text: &[String], model: Model, theme: &Theme) {
+fn draw_entry(buf: &mut Buffer, area: Rect, entry: &JournalEntry, text: &[String], model: LabModel, theme: &Theme) {
     let at = metrics::format_lab_time(entry.at);
     let steps = join_steps(&entry.steps, " ; ");
     let (width, steps_width) = text_and_steps_widths(entry, area.width, model);

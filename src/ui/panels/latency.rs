@@ -5,7 +5,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::work::commit_cost::Latency;
 use replab_model::cluster::work::history::ChartPoint;
 use replab_model::vocabulary::time_axis::TimeAxis;
@@ -26,7 +26,7 @@ const LONG_WAIT_US: u64 = 50_000;
 const BLOCKED: char = '░';
 
 /// Draws the worst latency of these groups into `graph`, and its scale into the [`GUTTER`] to the left.
-pub(crate) fn render(buf: &mut Buffer, graph: Rect, axis: TimeAxis, groups: &[Model], theme: &Theme) {
+pub(crate) fn render(buf: &mut Buffer, graph: Rect, axis: TimeAxis, groups: &[LabModel], theme: &Theme) {
     if graph.is_empty() {
         return;
     }

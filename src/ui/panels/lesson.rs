@@ -8,7 +8,7 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Borders, Widget};
 use replab_model::cluster::work::exam::Grade;
 use replab_model::lessons::script::{Script, Step, StepKind};
-use replab_model::{Model, Stamp};
+use replab_model::{LabModel, Stamp};
 use replab_report::learner::{LearnerReport, format_time};
 use replab_scenario::recipes::related_recipes;
 
@@ -68,7 +68,7 @@ struct LessonPage {
 }
 
 impl LessonPage {
-    fn of(area: Rect, script: &Script, model: Model, view: &View) -> Self {
+    fn of(area: Rect, script: &Script, model: LabModel, view: &View) -> Self {
         let inner = widgets::inset_horizontally(widgets::skip_top_rows(area, 1), 2);
         let inner = Rect {
             width: inner.width.min(MAX_TEXT_WIDTH),
@@ -133,7 +133,7 @@ impl LessonPage {
     }
 }
 
-fn narration_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
+fn narration_lines(script: &Script, model: LabModel, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     // The texts that a jump passes would only flicker.
     if script.is_fast_forwarding() {
@@ -214,15 +214,15 @@ fn filled_line_count(text: &[Line<'_>]) -> usize {
 }
 
 /// Lines that the panel needs for its text and all below it, where it could have this area.
-pub(crate) fn needed_height(area: Rect, model: Model, view: &View) -> u16 {
-    let Some(script) = &model.shared.script else { return 0 };
+pub(crate) fn needed_height(area: Rect, model: LabModel, view: &View) -> u16 {
+    let Some(script) = model.script() else { return 0 };
     LessonPage::of(area, script, model, view).full_height as u16 + 1
 }
 
 /// Lines that the panel can't do without: for its text without blank lines, or else for the last hint, and for all
 /// below it.
-pub(crate) fn essential_height(area: Rect, model: Model, view: &View) -> u16 {
-    let Some(script) = &model.shared.script else { return 0 };
+pub(crate) fn essential_height(area: Rect, model: LabModel, view: &View) -> u16 {
+    let Some(script) = model.script() else { return 0 };
     let page = LessonPage::of(area, script, model, view);
     let last_hint = script
         .current_step()
@@ -239,17 +239,15 @@ pub(crate) fn essential_height(area: Rect, model: Model, view: &View) -> u16 {
 }
 
 /// The first line of the next page in this area; None where the text ends on this one.
-pub(crate) fn next_page_start(area: Rect, model: Model, view: &View) -> Option<usize> {
-    let page = LessonPage::of(area, model.shared.script.as_ref()?, model, view);
+pub(crate) fn next_page_start(area: Rect, model: LabModel, view: &View) -> Option<usize> {
+    let page = LessonPage::of(area, model.script()?, model, view);
     (page.lines_below_page() > 0).then(|| page.first + page_scroll_lines(usize::from(page.text.height)))
 }
 
 /// The first line of the text that is shown in this area.
-pub(crate) fn first_line_shown(area: Rect, model: Model, view: &View) -> usize {
+pub(crate) fn first_line_shown(area: Rect, model: LabModel, view: &View) -> usize {
     model
-        .shared
-        .script
-        .as_ref()
+        .script()
         .map_or(0, |script| LessonPage::of(area, script, model, view).first)
 }
 
@@ -259,7 +257,7 @@ fn page_scroll_lines(height: usize) -> usize {
 }
 
 /// The first line shown in autoplay, where pages turn automatically as the reading time passes.
-fn autoplay_first_line(script: &Script, model: Model, line_count: usize, height: usize) -> usize {
+fn autoplay_first_line(script: &Script, model: LabModel, line_count: usize, height: usize) -> usize {
     let Some((left_ms, total_ms @ 1..)) = script.autoplay_left_and_total_ms(model.shared.now) else {
         return 0;
     };
@@ -270,9 +268,9 @@ fn autoplay_first_line(script: &Script, model: Model, line_count: usize, height:
     page as usize * lines_per_page
 }
 
-pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Shortfall {
+pub(crate) fn render(buf: &mut Buffer, area: Rect, model: LabModel, view: &View) -> Shortfall {
     let theme = &view.theme;
-    let Some(script) = &model.shared.script else { return 0 };
+    let Some(script) = model.script() else { return 0 };
     let corner = position_corner_note(script, theme);
     let available = usize::from(area.width).saturating_sub(corner.width() + 8);
     let target = script.jump.as_ref().map(|jump| jump.to);
@@ -375,7 +373,7 @@ fn quiz_choice_lines(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'
 }
 
 /// The metrics that the text refers to, as they are now. Of a goal: what is reached, and what is still to be done.
-fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
+fn metric_lines(script: &Script, model: LabModel, width: usize, view: &View) -> Vec<Line<'static>> {
     // They would be those of the steps that a jump passes, below the text that it is heading for.
     if script.is_fast_forwarding() {
         return Vec::new();
@@ -410,7 +408,7 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
         }
 
         let text = view.metric(metric, model);
-        if metric.reports_loss(model) {
+        if metric.reports_loss(model.state()) {
             items.push(("✖\u{a0}", theme.bad, text));
         } else {
             items.push(("◆\u{a0}", theme.key, text));
@@ -453,7 +451,7 @@ fn metric_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec
 /// What stays on the screen however long the text is: metrics, choices, the last check, and what happens now.
 fn footer_lines(
     script: &Script,
-    model: Model,
+    model: LabModel,
     area: Rect,
     text: &[Line<'_>],
     view: &View,

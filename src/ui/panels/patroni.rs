@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::patroni::{Member, Patroni, ServiceState};
 
 use crate::text::prose;
@@ -32,7 +32,7 @@ const MAX_GAUGE_WIDTH: usize = 20;
 /// The lease's line without its gauge.
 const LEASE_TEXT_WIDTH: usize = 29;
 
-pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -> Shortfall {
+pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: LabModel, view: &View) -> Shortfall {
     let Some(patroni) = &model.patroni else { return 0 };
     let theme = &view.theme;
     let hides_causes = model.shared.disclosure().hides_causes;
@@ -128,7 +128,7 @@ fn modes_line(patroni: &Patroni, hides_causes: bool, width: usize, theme: &Theme
 }
 
 /// Draws a row for each node, below a heading if that fits. Where rows don't fit, healthy members are left out first.
-fn draw_members(buf: &mut Buffer, mut area: Rect, model: Model, hides_causes: bool, theme: &Theme) -> Shortfall {
+fn draw_members(buf: &mut Buffer, mut area: Rect, model: LabModel, hides_causes: bool, theme: &Theme) -> Shortfall {
     let Some(patroni) = &model.patroni else { return 0 };
     if usize::from(area.height) > patroni.members.len() {
         let heading = [
@@ -173,7 +173,7 @@ fn belief_style(patroni: &Patroni, member: &Member, theme: &Theme) -> Style {
 
 /// The most important remark about a member that fits into so many columns. Patroni's last message is clipped, unless
 /// little of it would be left.
-fn remark(model: Model, member: &Member, hides_causes: bool, width: usize) -> Option<String> {
+fn remark(model: LabModel, member: &Member, hides_causes: bool, width: usize) -> Option<String> {
     const MIN_MESSAGE_WIDTH: usize = 24;
 
     let mut remarks = Vec::new();

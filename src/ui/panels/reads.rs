@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::text::{Line, Span};
 use replab_model::cluster::work::readers::{ReadStats, Readers};
-use replab_model::{Model, Node, NodeName};
+use replab_model::{LabModel, Node, NodeName};
 
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
@@ -19,12 +19,12 @@ const WINDOW_US: u64 = 60_000_000;
 /// Bars by their height in eighths of a line.
 const EIGHTHS: [&str; 9] = [" ", "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
 
-pub(crate) fn title(model: Model) -> String {
+pub(crate) fn title(model: LabModel) -> String {
     let clients = model.readers.plan.as_ref().map_or(0, |plan| plan.clients);
     format!("Reads · {}", metrics::plural(clients as usize, "client"))
 }
 
-pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -> Shortfall {
+pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: LabModel, view: &View) -> Shortfall {
     let theme = &view.theme;
     let Some(plan) = &model.readers.plan else {
         widgets::draw_placeholder(buf, inner, "No readers. `readers 4 from standbys` starts four.", theme);
@@ -79,7 +79,7 @@ const HEADS: [[&str; 7]; HEAD_LINES as usize] = [
 ];
 
 /// A row for each server below the heads of the columns.
-fn draw_server_table(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Shortfall {
+fn draw_server_table(buf: &mut Buffer, area: Rect, model: LabModel, view: &View) -> Shortfall {
     let theme = &view.theme;
     let nodes = &model.readers.nodes;
     let widths: &[u16] = if area.width >= MIN_WIDTH_FOR_ALL {

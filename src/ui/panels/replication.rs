@@ -11,7 +11,7 @@ use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
 use replab_model::diagnosis::findings::Subject;
 use replab_model::vocabulary::durations::format_delay;
 use replab_model::vocabulary::terms::{Stream, SyncState, WalStatus};
-use replab_model::{Lsn, Model, Node, NodeName};
+use replab_model::{LabModel, Lsn, Node, NodeName};
 
 use crate::marks;
 use crate::panels::lesson::mentions::Mentions;
@@ -42,10 +42,10 @@ const MIN_STATE_WIDTH: u16 = 12;
 
 const STAGES: [&str; 4] = ["sent", "write", "flush", "replay"];
 
-pub(crate) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) -> Shortfall {
+pub(crate) fn render(buf: &mut Buffer, pane: &Pane, model: LabModel, view: &View) -> Shortfall {
     let theme = &view.theme;
     // A lesson may ask which standby is ahead.
-    let without_primary = if model.shared.script.is_none() {
+    let without_primary = if model.script().is_none() {
         model.lags_without_primary()
     } else {
         None
@@ -64,7 +64,7 @@ pub(crate) fn render(buf: &mut Buffer, pane: &Pane, model: Model, view: &View) -
     let table_lines = subscriptions::table_height(model).min(inner.height.saturating_sub(standby_lines));
 
     if standbys.is_empty() && table_lines <= 1 {
-        let text = match model.shared.script {
+        let text = match model.script() {
             _ if model.nodes.iter().any(Node::is_standby) => "No standby is following this primary.",
             Some(_) => "There are no standbys.",
             None => "There are no standbys. Press a to add one.",
@@ -160,7 +160,7 @@ fn draw_legend(buf: &mut Buffer, pane: &Pane, theme: &Theme) {
 }
 
 /// One warning for all standbys, for a narrow panel: the timeouts of silent links, or else a slot that loses WAL.
-fn group_warning_line(model: Model, width: u16, theme: &Theme) -> Option<Line<'static>> {
+fn group_warning_line(model: LabModel, width: u16, theme: &Theme) -> Option<Line<'static>> {
     let countdowns = detection::countdowns_line(&model.link_timeout_countdowns(), usize::from(width));
     if !countdowns.is_empty() {
         return Some(Line::styled(countdowns, theme.warn));
@@ -175,7 +175,7 @@ fn group_warning_line(model: Model, width: u16, theme: &Theme) -> Option<Line<'s
 
 /// What matters more than a standby's lag. In this order: which end will give up on a silent link and when, that
 /// another connection has its name, that its slot loses WAL, or why it stays behind on purpose.
-fn warning_line(model: Model, standby: &NodeName, width: u16, theme: &Theme) -> Option<Line<'static>> {
+fn warning_line(model: LabModel, standby: &NodeName, width: u16, theme: &Theme) -> Option<Line<'static>> {
     let node = model.node(standby)?;
     let countdowns: Vec<_> = model
         .sender_countdown(node)
@@ -227,7 +227,7 @@ fn describe_recovery_settings(node: &Node) -> Option<String> {
 }
 
 /// The next step for a lost slot, as its finding has it. A lesson may be about to ask for that.
-fn advice_for_slot(model: Model, slot: &Slot) -> Option<String> {
+fn advice_for_slot(model: LabModel, slot: &Slot) -> Option<String> {
     if model.shared.disclosure().hides_diagnosis {
         return None;
     }
@@ -243,7 +243,7 @@ fn advice_for_slot(model: Model, slot: &Slot) -> Option<String> {
         .or_else(|| Some(format!("why {}", slot.on)))
 }
 
-fn slot_warning_line(model: Model, slot: &Slot, width: u16, theme: &Theme) -> Option<Line<'static>> {
+fn slot_warning_line(model: LabModel, slot: &Slot, width: u16, theme: &Theme) -> Option<Line<'static>> {
     let name = &slot.row.name;
     let status = slot.row.wal_status?;
     let text = match (status, slot.retained_wal_bytes(), slot.limit) {
@@ -270,7 +270,7 @@ fn slot_warning_line(model: Model, slot: &Slot, width: u16, theme: &Theme) -> Op
 }
 
 /// The panel's title names the upstreams: first the server that the clients write to, if it has standbys.
-fn title(model: Model, standbys: &[StandbyStatus]) -> String {
+fn title(model: LabModel, standbys: &[StandbyStatus]) -> String {
     let upstreams = || standbys.iter().filter_map(|standby| standby.upstream.as_ref());
     let mut from: Vec<&str> = Vec::new();
     if let Some(target) = model.write_target_name()
@@ -292,7 +292,7 @@ fn title(model: Model, standbys: &[StandbyStatus]) -> String {
 }
 
 /// The standby's name; with its upstream, where that isn't the server that the clients write to.
-fn standby_row_label(standby: &StandbyStatus, model: Model) -> String {
+fn standby_row_label(standby: &StandbyStatus, model: LabModel) -> String {
     match &standby.upstream {
         Some(up) if model.write_target_name() != Some(up) => format!("{}←{up}", standby.name),
         Some(_) => standby.name.to_string(),
@@ -338,7 +338,7 @@ struct StandbyColumns {
 }
 
 impl StandbyColumns {
-    fn of(width: u16, standbys: &[StandbyStatus], model: Model, compares: bool) -> Self {
+    fn of(width: u16, standbys: &[StandbyStatus], model: LabModel, compares: bool) -> Self {
         let longest = standbys
             .iter()
             .map(|r| prose::width(&standby_row_label(r, model)) + 2)
@@ -410,7 +410,7 @@ impl StandbyColumns {
         row: Rect,
         standby: &StandbyStatus,
         bar_span_bytes: u64,
-        model: Model,
+        model: LabModel,
         theme: &Theme,
     ) {
         let value = value_style(standby, theme);

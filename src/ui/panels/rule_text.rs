@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::{Model, NodeName};
+use replab_model::{LabModel, NodeName};
 
 use crate::panels::lesson::text::without_answer;
 use crate::text::prose;
@@ -12,7 +12,7 @@ use crate::view::{Panel, View};
 use crate::widgets;
 use crate::widgets::rows::Shortfall;
 
-pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Shortfall {
+pub(crate) fn render(buf: &mut Buffer, area: Rect, model: LabModel, view: &View) -> Shortfall {
     let title = model
         .group_name
         .as_ref()
@@ -51,7 +51,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) ->
 }
 
 /// The server that the clients write to, if it must be named because there is another primary.
-pub(crate) fn serving_primary_if_ambiguous(model: Model<'_>) -> Option<&NodeName> {
+pub(crate) fn serving_primary_if_ambiguous(model: LabModel<'_>) -> Option<&NodeName> {
     if model.has_other_primary() {
         model.group.write_target_name()
     } else {

@@ -2,7 +2,7 @@
 
 use ratatui::macros::span;
 use ratatui::text::Line;
-use replab_model::Model;
+use replab_model::LabModel;
 
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
@@ -11,7 +11,7 @@ use crate::theme::Theme;
 const STALLED_MS: u64 = 1_000;
 
 /// Its orders, and below them its errors; nothing if it hasn't run.
-pub(crate) fn activity_lines(model: Model, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+pub(crate) fn activity_lines(model: LabModel, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let Some(shop) = &model.shared.shop else {
         return Vec::new();
     };

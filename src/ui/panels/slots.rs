@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::nodes::slots::Slot;
 use replab_model::vocabulary::terms::WalStatus;
 
@@ -17,7 +17,7 @@ use crate::widgets::{self, Cell};
 
 const GAUGE_MIN: u16 = 6;
 
-pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -> Shortfall {
+pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: LabModel, view: &View) -> Shortfall {
     let theme = &view.theme;
     let slots = model.slots();
     let list = Rect {
@@ -54,7 +54,7 @@ struct SlotColumns {
 }
 
 impl SlotColumns {
-    fn of(width: u16, slots: &[Slot], model: Model) -> Self {
+    fn of(width: u16, slots: &[Slot], model: LabModel) -> Self {
         let name = slots
             .iter()
             .map(|s| prose::width(&slot_name(s, model)))
@@ -76,7 +76,7 @@ impl SlotColumns {
         columns
     }
 
-    fn draw_slot(&self, buf: &mut Buffer, row: Rect, slot: &Slot, model: Model, theme: &Theme) {
+    fn draw_slot(&self, buf: &mut Buffer, row: Rect, slot: &Slot, model: LabModel, theme: &Theme) {
         let (glyph, style) = status_style(slot, theme);
         let word = match slot.row.copy {
             Some(true) => "ready copy",
@@ -111,7 +111,7 @@ impl SlotColumns {
 }
 
 /// The slot's name, which is its standby's; and the server it is on, if that isn't the primary.
-fn slot_name(slot: &Slot, model: Model) -> String {
+fn slot_name(slot: &Slot, model: LabModel) -> String {
     let name = &slot.row.name;
     if model.primary.as_ref() == Some(&slot.on) {
         name.clone()
@@ -142,7 +142,7 @@ fn retention_gauge(slot: &Slot, width: u16, style: Style, theme: &Theme) -> Line
     Span::styled("█".repeat(used), style) + Span::styled("░".repeat(usize::from(width) - used), theme.border)
 }
 
-fn disk_space_line(model: Model, width: usize, theme: &Theme) -> Line<'static> {
+fn disk_space_line(model: LabModel, width: usize, theme: &Theme) -> Line<'static> {
     let free = model.shared.disk_free.map(metrics::format_bytes);
     let free = free.map_or_else(|| "free space unknown".to_owned(), |size| format!("{size} free"));
     let floor = match model.shared.disk_floor {

@@ -7,7 +7,7 @@ use ratatui::style::Style;
 use ratatui::text::Span;
 use replab_model::cluster::network::links::LinkEnd;
 use replab_model::cluster::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
-use replab_model::{Model, Shared};
+use replab_model::{LabModel, Shared};
 
 use crate::panels::lesson::mentions::Mentions;
 use crate::text::{metrics, prose};
@@ -50,13 +50,13 @@ fn state_span(shared: &Shared, subscription: &SubscriptionStatus, width: u16, th
 }
 
 /// The lines of the table with its heading; 0 without subscriptions.
-pub(crate) fn table_height(model: Model) -> u16 {
+pub(crate) fn table_height(model: LabModel) -> u16 {
     let rows = model.shared.drawn_subscriptions().count() as u16;
     if rows > 0 { rows + 1 } else { 0 }
 }
 
 /// A row for each subscription: `?` is an unknown or stale value; `–` one that PostgreSQL doesn't count.
-pub(crate) fn draw_table(buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) -> Shortfall {
+pub(crate) fn draw_table(buf: &mut Buffer, area: Rect, model: LabModel, theme: &Theme) -> Shortfall {
     let widths = match area.width {
         EXTRA_WIDE.. => [9, 13, 8, 13, 7, 7, 15],
         WIDE.. => [9, 11, 7, 8, 7, 7, 15],

@@ -7,7 +7,7 @@
 pub use emulator::Emulator;
 pub use lesson::ExpectedKey;
 use ratatui::layout::Rect;
-use replab_model::{Lab, LabStage, Model, NodeName};
+use replab_model::{Lab, LabModel, LabStage, NodeName};
 use serde::{Deserialize, Serialize};
 
 use crate::input::keys::{Intent, Key};
@@ -78,7 +78,7 @@ impl Terminal {
     }
 
     /// Whether it is a psql whose connection has ended. psql itself only notices that at its next statement.
-    fn is_disconnected(&self, model: Model) -> bool {
+    fn is_disconnected(&self, model: LabModel) -> bool {
         let pid = match self.emulator.backend() {
             Some(backend) if self.program == Program::Psql => backend.pid,
             _ => return false,
@@ -234,7 +234,7 @@ impl View {
     }
 
     /// Gives the keys to such a terminal. An open one is used again, and gets a working program if it has none.
-    pub fn open_terminal(&mut self, request: TerminalRequest, model: Model) {
+    pub fn open_terminal(&mut self, request: TerminalRequest, model: LabModel) {
         if request.program == Program::Shell && self.terminals.needs_consent {
             return self
                 .windows
@@ -247,7 +247,7 @@ impl View {
         self.enter_terminal(id, request.placement, model);
     }
 
-    fn enter_terminal(&mut self, id: TerminalId, placement: Placement, model: Model) {
+    fn enter_terminal(&mut self, id: TerminalId, placement: Placement, model: LabModel) {
         self.terminals.show(id, placement);
         if let Some(terminal) = self.terminals.get_mut(id) {
             if terminal.has_ended() || terminal.is_disconnected(model) {
@@ -277,7 +277,7 @@ impl View {
     }
 
     /// Handles the keys that lead from one terminal to another. Returns whether it was one of them.
-    pub(crate) fn switch_terminal(&mut self, key: Key, model: Model) -> bool {
+    pub(crate) fn switch_terminal(&mut self, key: Key, model: LabModel) -> bool {
         let Some(current) = self.focused_terminal() else {
             return false;
         };
@@ -357,7 +357,7 @@ impl View {
 }
 
 /// The handler of `i`. In the past, it shows or hides the statements that had been run by then.
-pub(crate) fn open_psql(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn open_psql(model: LabModel, view: &mut View) -> KeyResult<Option<Intent>> {
     if view.past.is_some() {
         view.wants_statements = Some(!view.shows_statements);
         return Ok(None);
@@ -366,11 +366,11 @@ pub(crate) fn open_psql(model: Model, view: &mut View) -> KeyResult<Option<Inten
 }
 
 /// The handler of `$`.
-pub(crate) fn open_shell(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn open_shell(model: LabModel, view: &mut View) -> KeyResult<Option<Intent>> {
     open(Program::Shell, model, view)
 }
 
-fn open(program: Program, model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+fn open(program: Program, model: LabModel, view: &mut View) -> KeyResult<Option<Intent>> {
     if model.shared.read_only {
         return Err("a terminal can change the lab, and --read-only refuses every action".to_owned());
     }

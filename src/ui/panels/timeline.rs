@@ -5,10 +5,10 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::diagnosis::incident::archive;
-use replab_model::diagnosis::incident::diagram::{Diagram, LaneRow};
-use replab_model::diagnosis::incident::lanes::Lane;
-use replab_model::{Lab, Model};
+use replab_model::cluster::incident::archive;
+use replab_model::cluster::incident::diagram::{Diagram, LaneRow};
+use replab_model::cluster::incident::lanes::Lane;
+use replab_model::{Lab, LabModel};
 
 use self::contents::{Contents, TimelineLine};
 use crate::panels::latency;
@@ -48,26 +48,26 @@ const PATRONI_ROWS: usize = 3;
 const MAX_NAME_WIDTH: usize = 14;
 
 /// The lines of the panel with its frame: the lanes, the brackets and the axis. With more lines, the lanes move apart.
-pub(crate) fn needed_height(model: Model) -> u16 {
+pub(crate) fn needed_height(model: LabModel) -> u16 {
     height_of_lanes(model) + BRACKET_ROWS as u16
 }
 
 /// The same without the brackets.
-pub(crate) fn height_of_lanes(model: Model) -> u16 {
+pub(crate) fn height_of_lanes(model: LabModel) -> u16 {
     let archive = if model.has_archive() { ARCHIVE_ROWS } else { 0 };
     let patroni = if model.patroni.is_some() { PATRONI_ROWS } else { 0 };
     (model.nodes.len() + 1 + archive + patroni + 1 + 2) as u16
 }
 
 /// Whether the panel shows the last seconds of the whole lab; else it shows an incident of one group.
-pub(crate) fn is_rolling(model: Model, view: &View) -> bool {
-    model.shared.script.is_none() && !view.zoom
+pub(crate) fn is_rolling(model: LabModel, view: &View) -> bool {
+    model.script().is_none() && !view.zoom
 }
 
 pub(crate) fn render(buf: &mut Buffer, inner: Rect, lab: &Lab, view: &View) -> Shortfall {
     let model = lab.group_at(view.group);
     let theme = &view.theme;
-    let is_sandbox = model.shared.script.is_none();
+    let is_sandbox = model.script().is_none();
     let contents = Contents::of(lab, view);
     let frame = plot::frame_around(inner);
     let mut inner = draw_archive_reach(buf, inner, model, theme);
@@ -241,12 +241,12 @@ fn plot_area<'a>(inner: Rect, lanes: impl IntoIterator<Item = &'a Lane>) -> Rect
 }
 
 /// Writes how far the archive restores into the last line, if the lab has an archive. Returns the lines above.
-fn draw_archive_reach(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) -> Rect {
+fn draw_archive_reach(buf: &mut Buffer, inner: Rect, model: LabModel, theme: &Theme) -> Rect {
     if inner.height <= 3 {
         return inner;
     }
     let width = usize::from(inner.width.saturating_sub(2));
-    let Some(text) = archive::describe_reach(model, width) else {
+    let Some(text) = archive::describe_reach(model.state(), width) else {
         return inner;
     };
 
@@ -259,7 +259,7 @@ fn draw_archive_reach(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme
 }
 
 /// Writes the phases of the last outage into the last line, if Patroni has ended it. Returns the lines above.
-fn draw_outage_phases(buf: &mut Buffer, inner: Rect, model: Model, theme: &Theme) -> Rect {
+fn draw_outage_phases(buf: &mut Buffer, inner: Rect, model: LabModel, theme: &Theme) -> Rect {
     match model.incidents.describe_last_outage() {
         Some(text) if inner.height > 3 => draw_last_line(buf, inner, &text, theme.warn),
         _ => inner,

@@ -9,9 +9,10 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
 use replab_model::cluster::work::trace::{CommitTrace, Release, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
+use replab_model::cluster::work::trace_wording;
 use replab_model::vocabulary::durations::format_trace_time;
 use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::{Model, NodeName, Stamp};
+use replab_model::{LabModel, NodeName, Stamp};
 use rows::Row;
 
 use crate::panels::lesson::mentions::Mentions;
@@ -31,13 +32,13 @@ const TALL: u16 = 14;
 
 /// Moves to another arrow. The panel's scroll offset is the number of the current one, from 1; at 0 the whole diagram
 /// is shown.
-pub(crate) fn step(model: Model, view: &mut View, by: isize) {
+pub(crate) fn step(model: LabModel, view: &mut View, by: isize) {
     let arrows = model.shared.traces.last().map_or(0, |trace| trace.events.len());
     let number = view.scroll_offset(Panel::Trace).saturating_add_signed(by).min(arrows);
     view.scroll.insert(Panel::Trace, number);
 }
 
-pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Shortfall {
+pub(crate) fn render(buf: &mut Buffer, area: Rect, model: LabModel, view: &View) -> Shortfall {
     let theme = &view.theme;
     let now = model.shared.now;
     let focused = view.focus == Panel::Trace;
@@ -109,13 +110,13 @@ impl Diagram<'_> {
             (None, false, false) => String::new(),
         };
 
-        let rule = self.trace.rule_label();
+        let rule = trace_wording::rule_label(self.trace);
         let level = self.trace.plan.level;
         let width = usize::from(area.width).saturating_sub(4);
         let whole = format!("{name} · {rule} · synchronous_commit = {level}");
         let titles = match level {
             // Without a rule, the default level would only look like a contradiction.
-            CommitLevel::On if self.trace.is_asynchronous() => vec![format!("{name} · {rule}")],
+            CommitLevel::On if trace_wording::is_asynchronous(self.trace) => vec![format!("{name} · {rule}")],
             // A bare "on" would say nothing.
             CommitLevel::On => vec![whole, format!("{name} · {rule}")],
             _ => vec![whole, format!("{name} · {rule} · {level}")],
@@ -199,16 +200,19 @@ impl Diagram<'_> {
         let width = usize::from(area.width);
         let is_tall = area.height >= TALL;
         let mut text = if let Some(event) = self.selected {
-            prose::wrap(&trace.describe_event(event), self.theme.strong, width)
+            prose::wrap(&trace_wording::describe_event(trace, event), self.theme.strong, width)
         } else {
-            let [long, short] = trace.summaries(self.now);
+            let [long, short] = trace_wording::summaries(trace, self.now);
             let summary = if is_tall || prose::width(&long) <= width {
                 long
             } else {
                 short
             };
 
-            let style = self.theme.strong.patch(widgets::tone(self.theme, trace.tone()));
+            let style = self
+                .theme
+                .strong
+                .patch(widgets::tone(self.theme, trace_wording::tone(trace)));
             prose::wrap(&summary, style, width)
         };
 
@@ -232,7 +236,10 @@ impl Diagram<'_> {
         let releases = self.trace.releasing_reply() == Some(event);
         let style = match event.message {
             _ if releases => self.theme.good.bold(),
-            TraceMessage::Answer => self.theme.strong.patch(widgets::tone(self.theme, self.trace.tone())),
+            TraceMessage::Answer => self
+                .theme
+                .strong
+                .patch(widgets::tone(self.theme, trace_wording::tone(self.trace))),
             TraceMessage::Commit => self.theme.strong,
             TraceMessage::Wal => self.theme.primary,
             TraceMessage::Written | TraceMessage::Flushed | TraceMessage::Replayed => self.theme.standby,
@@ -252,7 +259,7 @@ impl Diagram<'_> {
         let time_style = if is_marked { style } else { Style::new() };
         let note_style = if is_marked { style } else { self.theme.dim };
         lanes.draw_time(buf, line, &format_trace_time(event.at_us()), time_style);
-        lanes.draw_note(buf, line, &self.trace.annotate_event(event), note_style);
+        lanes.draw_note(buf, line, &trace_wording::annotate_event(self.trace, event), note_style);
 
         if self.selected == Some(event) {
             buf.set_style(line, self.theme.selected);
@@ -261,7 +268,7 @@ impl Diagram<'_> {
 
     /// The possible labels of an arrow, the best first. That of the reply which releases the commit has a check mark.
     fn arrow_labels(&self, event: &TraceEvent, releases_commit: bool) -> Vec<String> {
-        let word = self.trace.label_of(event);
+        let word = trace_wording::label_of(self.trace, event);
         let mark = if releases_commit { "✔ " } else { "" };
 
         let mut labels = Vec::new();
@@ -270,7 +277,7 @@ impl Diagram<'_> {
             labels.push(format!(" {mark}{word} ({travel}) "));
             labels.push(format!("{mark}{word} {}", travel.replace(' ', "")));
         }
-        if let Some(stages) = self.trace.stages_reported_together(event) {
+        if let Some(stages) = trace_wording::stages_reported_together(self.trace, event) {
             labels.push(format!(" {mark}{stages} "));
         }
         labels.push(format!(" {mark}{word} "));

@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Borders, Widget};
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::ShellLine;
 use replab_model::lessons::script::{Script, TranscriptEntry};
 
@@ -17,18 +17,18 @@ use crate::widgets::rows::{Importance, Mark, Shortfall, fit};
 /// So many lines at the end of the last command's output are essential, unless the text is about another panel.
 const RESULT_LINES: usize = 4;
 
-pub(crate) fn entries(model: Model<'_>) -> &[TranscriptEntry] {
-    model.shared.script.as_ref().map_or(&[], Script::shown_transcript)
+pub(crate) fn entries(model: LabModel<'_>) -> &[TranscriptEntry] {
+    model.script().map_or(&[], Script::shown_transcript)
 }
 
 /// The rows that its essential lines need at this width, and those that all its lines need. Both include the title.
-pub(crate) fn heights(width: u16, model: Model, theme: &Theme) -> (u16, u16) {
+pub(crate) fn heights(width: u16, model: LabModel, theme: &Theme) -> (u16, u16) {
     let lines = ranked_lines(model, width.into(), theme);
     let essential = lines.iter().filter(|(importance, _)| importance.is_essential());
     (essential.count() as u16 + 1, lines.len() as u16 + 1)
 }
 
-pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) -> Shortfall {
+pub(crate) fn render(buf: &mut Buffer, area: Rect, model: LabModel, view: &View) -> Shortfall {
     let theme = &view.theme;
     let panel = Panel::Transcript;
     widgets::panel_block(panel.title(), view.focus == panel, theme)
@@ -46,10 +46,10 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) ->
 }
 
 /// As in a terminal, the oldest lines go first. Only the last command is kept whatever it has printed.
-fn ranked_lines(model: Model, width: usize, theme: &Theme) -> Vec<(Importance, Line<'static>)> {
-    let highlights = model.shared.script.iter().flat_map(Script::highlights);
+fn ranked_lines(model: LabModel, width: usize, theme: &Theme) -> Vec<(Importance, Line<'static>)> {
+    let highlights = model.script().into_iter().flat_map(Script::highlights);
     let mut panels = highlights.filter_map(Panel::for_highlight);
-    let is_about_bars = model.shared.script.as_ref().is_some_and(Script::is_about_bars);
+    let is_about_bars = model.script().is_some_and(Script::is_about_bars);
     let is_evidence = panels.all(|panel| panel == Panel::Cluster) && !is_about_bars;
 
     let mut lines = Vec::new();

@@ -124,7 +124,7 @@ fn is_notable(row: &ComparedRow) -> bool {
 
 /// Whether the lesson's text makes a claim about the whole result.
 fn is_about_rows(lab: &Lab) -> bool {
-    let step = lab.shared.script.as_ref().and_then(Script::displayed_text_step);
+    let step = lab.script().and_then(Script::displayed_text_step);
     step.is_some_and(|step| {
         step.holds
             .iter()

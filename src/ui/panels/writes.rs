@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::Rate;
 use replab_model::cluster::network::links::Traffic;
 use replab_model::cluster::work::loss::LossSeverity;
@@ -24,11 +24,11 @@ use crate::widgets::{self, draw_text_at};
 pub(crate) const RATE_UNIT: &str = " writes/s";
 
 /// "120 writes/s"
-pub(crate) fn describe_rate(model: Model) -> String {
+pub(crate) fn describe_rate(model: LabModel) -> String {
     metrics::format_rate(model.commit_rate()).replacen("/s", RATE_UNIT, 1)
 }
 
-pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -> Shortfall {
+pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: LabModel, view: &View) -> Shortfall {
     let theme = &view.theme;
     let inner = widgets::inset_horizontally(inner, 1);
     let width = usize::from(inner.width);
@@ -75,10 +75,10 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: Model, view: &View) -
 }
 
 /// A lesson's text explains a verdict itself, and only needs its numbers.
-fn is_only_tally_needed(model: Model, verification: &Verification) -> bool {
+fn is_only_tally_needed(model: LabModel, verification: &Verification) -> bool {
     let is_simple = verification.evaluated && verification.sides.is_empty() && model.shared.shop.is_none();
     let is_explained = highlighted_so_far(model).any(|panel| panel == Panel::Writes)
-        && !model.shared.script.as_ref().is_some_and(Script::has_open_task);
+        && !model.script().is_some_and(Script::has_open_task);
     is_simple && is_explained && why_verdict_is_stale(model, verification).is_none()
 }
 
@@ -114,7 +114,7 @@ fn draw_tally(buf: &mut Buffer, area: Rect, verification: &Verification, theme: 
 }
 
 /// The connections of the user's applications to this group; None if there are none.
-fn describe_applications(model: Model) -> Option<String> {
+fn describe_applications(model: LabModel) -> Option<String> {
     let is_to_group = |t: &Traffic| t.to.node().is_some_and(|node| model.node(node).is_some());
     let traffic = model.shared.traffic.iter();
     let open: Vec<&Traffic> = traffic.filter(|t| t.external && t.open > 0 && is_to_group(t)).collect();
@@ -132,7 +132,7 @@ fn describe_applications(model: Model) -> Option<String> {
 }
 
 /// What blocks the clients: in our words first, then in the system's or the server's.
-fn blocked_reason(model: Model) -> Option<String> {
+fn blocked_reason(model: LabModel) -> Option<String> {
     let why = model.writer.pulse.last_error.as_ref()?;
     if model.writer.pulse.connected == 0
         && let Some(name) = &model.writer.plan.target
@@ -145,7 +145,7 @@ fn blocked_reason(model: Model) -> Option<String> {
     Some(why.clone())
 }
 
-pub(crate) fn title(model: Model) -> String {
+pub(crate) fn title(model: LabModel) -> String {
     if model.shared.shop.is_some() && model.ledger.counts().tried == 0 {
         return "Writes · the shop".to_owned();
     }
@@ -159,7 +159,7 @@ pub(crate) fn title(model: Model) -> String {
     )
 }
 
-fn describe_plan(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>> {
+fn describe_plan(model: LabModel, width: usize, theme: &Theme) -> Vec<Span<'static>> {
     let plan = &model.writer.plan;
     let wanted = match plan.rate {
         _ if model.shared.disk_low => "paused: low disk space".to_owned(),
@@ -190,7 +190,7 @@ fn describe_plan(model: Model, width: usize, theme: &Theme) -> Vec<Span<'static>
 
 /// The numbers, in as many columns as fit; returns the rows used. Only a lesson shows zeros, because its text
 /// may refer to them, and not if a verdict needs the space.
-fn draw_counts_grid(buf: &mut Buffer, area: Rect, available_rows: u16, model: Model, theme: &Theme) -> u16 {
+fn draw_counts_grid(buf: &mut Buffer, area: Rect, available_rows: u16, model: LabModel, theme: &Theme) -> u16 {
     let counts = model.ledger.counts();
     let mut cells = vec![
         ("tried", counts.tried, Style::new()),
@@ -207,7 +207,7 @@ fn draw_counts_grid(buf: &mut Buffer, area: Rect, available_rows: u16, model: Mo
         (area.width / 22).clamp(1, 2)
     };
     let rows = |cells: usize| (cells as u16).div_ceil(across);
-    if model.shared.script.is_none() || rows(cells.len()) > available_rows {
+    if model.script().is_none() || rows(cells.len()) > available_rows {
         let outcomes = cells.split_off(1);
         cells.extend(outcomes.into_iter().filter(|(_, count, _)| *count > 0));
     }
@@ -234,7 +234,7 @@ fn draw_counts_grid(buf: &mut Buffer, area: Rect, available_rows: u16, model: Mo
 }
 
 /// Losses first, then whether a durability guarantee was broken.
-fn verdict_lines(model: Model, verification: &Verification, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+fn verdict_lines(model: LabModel, verification: &Verification, width: usize, theme: &Theme) -> Vec<Line<'static>> {
     let phrases = if verification.evaluated {
         verification.loss_phrases()
     } else {
@@ -297,7 +297,7 @@ fn verdict_lines(model: Model, verification: &Verification, width: usize, theme:
 }
 
 /// What has made the verdict stale, if anything.
-fn why_verdict_is_stale(model: Model, verification: &Verification) -> Option<String> {
+fn why_verdict_is_stale(model: LabModel, verification: &Verification) -> Option<String> {
     if let Some(timeline) = model.timelines.last()
         && timeline.at > verification.at
     {

@@ -6,7 +6,7 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::Line;
 use replab_model::diagnosis::situation::{Severity, Situation};
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 
 use self::answer::Answer;
 use self::headline::Headline;
@@ -31,9 +31,9 @@ const INDENT: &str = "   ";
 pub(crate) struct Status<'a> {
     pub situation: Situation,
     /// The group that the situation is about.
-    pub subject: Model<'a>,
+    pub subject: LabModel<'a>,
     /// The group that the panels show.
-    model: Model<'a>,
+    model: LabModel<'a>,
     answer: Option<Answer>,
 }
 
@@ -153,7 +153,7 @@ impl<'a> Status<'a> {
 
         let status = screen.status;
         let text = [span!(answer.style; " {}", answer.text)];
-        let is_news_in_sandbox = view.toast.is_none() && self.model.shared.script.is_none();
+        let is_news_in_sandbox = view.toast.is_none() && self.model.script().is_none();
         let lower_pane = if is_news_in_sandbox {
             screen.panes.iter().find(|pane| !pane.deck.is_empty())
         } else {

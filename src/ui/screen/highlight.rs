@@ -29,7 +29,7 @@ const DOUBLE: [(&str, &str); 8] = [
 /// The areas on the screen that the text points at, and the targets that have none.
 pub(crate) fn highlighted_areas(screen: &ScreenLayout, lab: &Lab, view: &View) -> (Vec<Rect>, Vec<HighlightTarget>) {
     let cluster = screen.pane(Panel::Cluster).map(|pane| pane.area);
-    let targets = lab.shared.script.as_ref().map_or(&[][..], Script::highlights);
+    let targets = lab.script().map_or(&[][..], Script::highlights);
     let area = |target: &HighlightTarget| match target {
         HighlightTarget::Node(name) => {
             cluster.and_then(|area| topology::node_area(area, lab, view, lab.groups[0].resolve_name(name)))

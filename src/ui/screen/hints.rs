@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::Span;
 use replab_model::lessons::script::Script;
-use replab_model::{LabStage, Model};
+use replab_model::{LabModel, LabStage};
 
 use crate::input::bindings::binding::KeyBinding;
 use crate::input::bindings::lesson_keys::{allows_any_key, lesson_keys};
@@ -23,9 +23,9 @@ type Hint = [Span<'static>; 2];
 const LAST: [Key; 2] = [Key::Char(':'), Key::Char('q')];
 
 /// Draws the keys of `LAST`, and as many others as fit. Until the lab is live, only quitting is offered.
-pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, area: Rect, model: LabModel, view: &View) {
     let is_live = model.shared.stage == LabStage::Live;
-    if is_live && model.shared.script.is_none() {
+    if is_live && model.script().is_none() {
         return sandbox::render(buf, area, model, view);
     }
 
@@ -42,7 +42,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
 
     // The two blanks after the last key may be cut off.
     let available = (usize::from(area.width) + 2).saturating_sub(prose::width_of(&last));
-    let hints = match &model.shared.script {
+    let hints = match model.script() {
         Some(script) if is_live => Some(lesson_hints(script, model, view)),
         _ => None,
     };
@@ -53,7 +53,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
 
 /// What leads on from here, and then the table's other keys. Each of those is built only when it is asked for, because
 /// checking whether a key is available takes time.
-fn lesson_hints<'a>(script: &Script, model: Model<'a>, view: &'a View) -> impl Iterator<Item = Hint> + use<'a> {
+fn lesson_hints<'a>(script: &Script, model: LabModel<'a>, view: &'a View) -> impl Iterator<Item = Hint> + use<'a> {
     let mut keys = lesson_keys(script, model, view);
     if view.hides_lesson(model) {
         keys.insert(0, (Key::Esc, "back to the lesson".to_owned()));
@@ -82,7 +82,7 @@ fn lesson_hints<'a>(script: &Script, model: Model<'a>, view: &'a View) -> impl I
 }
 
 /// The hint for a row of the table; None if its key would be refused.
-fn binding_hint(row: &KeyBinding, model: Model, view: &View) -> Option<Hint> {
+fn binding_hint(row: &KeyBinding, model: LabModel, view: &View) -> Option<Hint> {
     let is_available = row.unavailable_reason(model, view).is_none();
     is_available.then(|| widgets::key_hint(row.keys[0], &row.label(model, view), &view.theme))
 }

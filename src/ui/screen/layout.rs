@@ -1,7 +1,7 @@
 //! Which panel is where, by the size of the screen. Drawing and mouse clicks share it, so that they agree.
 
 use ratatui::layout::Rect;
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 
 use crate::screen::summary;
 use crate::suggestions;
@@ -132,7 +132,7 @@ struct PaneAllocator<'a> {
     panes: Vec<Pane>,
     lab: &'a Lab,
     /// The group that the panels show.
-    model: Model<'a>,
+    model: LabModel<'a>,
     view: &'a View,
     /// The status rows, of which the cluster's line may take one.
     status: Rect,
@@ -151,7 +151,7 @@ impl PaneAllocator<'_> {
             self.lay_out_without_panels(body);
         } else if view.large && has_lesson {
             self.lay_out_below_large_text(body);
-        } else if view.zoom || (view.large && self.model.shared.script.is_some()) {
+        } else if view.zoom || (view.large && self.model.script().is_some()) {
             let is_focus_missing = view.focus == Panel::Lesson && !has_lesson;
             let panel = if is_focus_missing { Panel::Cluster } else { view.focus };
             let rest = self.place_summary(body);
@@ -160,7 +160,7 @@ impl PaneAllocator<'_> {
             self.lay_out_with_console(body);
         } else if has_lesson {
             self.lay_out_lesson(body);
-        } else if self.model.shared.script.is_some() {
+        } else if self.model.script().is_some() {
             // A page has the lesson's text outside the picture.
             self.lay_out_cluster_and_panel(body);
         } else {
@@ -188,7 +188,7 @@ impl PaneAllocator<'_> {
         [Panel::Trace, Panel::Rows, Panel::Compared, Panel::Reads]
             .into_iter()
             .filter(|panel| panel.is_available(self.model))
-            .filter(|panel| *panel != Panel::Reads || self.model.shared.script.is_some())
+            .filter(|panel| *panel != Panel::Reads || self.model.script().is_some())
             .filter(|panel| *panel != Panel::Trace || !self.view.is_trace_dismissed)
     }
 
@@ -196,7 +196,7 @@ impl PaneAllocator<'_> {
     /// never share a pane.
     fn unplaced_panels(&self) -> Vec<Panel> {
         let mut deck: Vec<Panel> = self.requested_panels().collect();
-        let first = self.model.shared.script.is_none().then_some(Panel::Timeline);
+        let first = self.model.script().is_none().then_some(Panel::Timeline);
         for panel in first.into_iter().chain(Panel::all_available(self.model)) {
             if !deck.contains(&panel) {
                 deck.push(panel);

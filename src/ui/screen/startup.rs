@@ -6,14 +6,14 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::{LabStage, Model, Node};
+use replab_model::{LabModel, LabStage, Node};
 
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::View;
 use crate::widgets::{self, spinner_frame};
 
-pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, area: Rect, model: LabModel, view: &View) {
     let theme = &view.theme;
     let width = area.width.min(76);
     let failed = matches!(model.shared.stage, LabStage::Failed(_));
@@ -56,7 +56,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
     widgets::lines(buf, text_area, lines);
 }
 
-fn startup_headline(model: Model) -> String {
+fn startup_headline(model: LabModel) -> String {
     let from = if model.shared.source.is_empty() {
         String::new()
     } else {
@@ -75,7 +75,7 @@ fn startup_headline(model: Model) -> String {
     format!("{servers}{groups} {runtime}{from}")
 }
 
-fn node_line<'a>(node: &'a Node, model: Model, theme: &Theme) -> Line<'a> {
+fn node_line<'a>(node: &'a Node, model: LabModel, theme: &Theme) -> Line<'a> {
     let spinner = spinner_frame(model.shared.now);
     let (glyph, word, style) = match (node.phase.as_deref(), &node.state) {
         (Some(phase), _) if model.shared.stage == LabStage::Starting => (spinner, phase, theme.info),

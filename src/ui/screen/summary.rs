@@ -12,7 +12,7 @@ use replab_model::cluster::work::commit_cost::Latency;
 use replab_model::cluster::work::loss_estimate::LossEstimate;
 use replab_model::diagnosis::situation::Situation;
 use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::{Lab, LabStage, Model, Node};
+use replab_model::{Lab, LabModel, LabStage, Node};
 
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
@@ -27,12 +27,12 @@ const WIDE: usize = 112;
 /// Each number has a label in this many forms, from the longest to the shortest.
 const LABEL_FORMS: usize = 3;
 
-pub(crate) fn needed_height(model: Model) -> u16 {
-    u16::from(model.shared.script.is_none() && model.shared.stage == LabStage::Live)
+pub(crate) fn needed_height(model: LabModel) -> u16 {
+    u16::from(model.script().is_none() && model.shared.stage == LabStage::Live)
 }
 
 /// `subject` is the group that the situation is about.
-pub(crate) fn render(buf: &mut Buffer, area: Rect, situation: &Situation, subject: Model, lab: &Lab, view: &View) {
+pub(crate) fn render(buf: &mut Buffer, area: Rect, situation: &Situation, subject: LabModel, lab: &Lab, view: &View) {
     if area.is_empty() {
         return;
     }
@@ -115,7 +115,7 @@ fn numbers_line(numbers: &[Number], width: usize, theme: &Theme) -> Line<'static
 }
 
 fn latency(lab: &Lab, theme: &Theme) -> Value {
-    match lab.iter().filter_map(Model::commit_latency).max() {
+    match lab.iter().filter_map(|model| model.commit_latency()).max() {
         Some(Latency::Micros(us)) => Value::new(&metrics::format_micros(us), theme.strong),
         Some(Latency::Blocked) => Value::new("blocked", theme.bad),
         None => Value::new("–", theme.dim),
@@ -124,7 +124,8 @@ fn latency(lab: &Lab, theme: &Theme) -> Value {
 
 fn rate(lab: &Lab, theme: &Theme) -> Value {
     // The average would take seconds to fall.
-    let has_stopped = |model: &Model| model.write_target_node().is_none_or(Node::is_down) || model.are_writes_failing();
+    let has_stopped =
+        |model: &LabModel| model.write_target_node().is_none_or(Node::is_down) || model.are_writes_failing();
     let writing = lab.iter().filter(|model| !has_stopped(model));
     let per_s = writing.fold(0.0, |sum, model| sum + model.commit_rate());
     Value::new(&metrics::format_rate(per_s), theme.strong)
@@ -153,7 +154,7 @@ fn largest_lag(lab: &Lab, theme: &Theme) -> Value {
 
 /// What a failover would do now. Patroni holds its own elections, so its labs only have this once the leader has failed.
 /// Several groups have no common failover, so they only have this for one whose primary has failed.
-fn predicted_loss(situation: &Situation, model: Model, view: &View) -> Option<Value> {
+fn predicted_loss(situation: &Situation, model: LabModel, view: &View) -> Option<Value> {
     if model.patroni.is_some() && !is_patroni_election_predictable(model) {
         return None;
     }
@@ -207,7 +208,7 @@ fn predicted_loss(situation: &Situation, model: Model, view: &View) -> Option<Va
 }
 
 /// Whether Patroni is about to elect the standby that the lab would elect.
-fn is_patroni_election_predictable(model: Model) -> bool {
+fn is_patroni_election_predictable(model: LabModel) -> bool {
     let Some(patroni) = &model.patroni else { return false };
     let mut statuses = patroni.members.iter().filter_map(|member| member.status.as_ref());
     let is_unrestricted = !patroni.keys.config.is_paused && statuses.all(|status| !status.has_nofailover_tag);

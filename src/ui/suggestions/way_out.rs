@@ -2,10 +2,11 @@
 //! the lab's advice.
 
 use replab_model::cluster::command::{Command, WhyCommand};
+use replab_model::commands::repair_effect::describe_as_repair;
 use replab_model::commands::routing::would_accept;
 use replab_model::diagnosis::situation::Situation;
 use replab_model::vocabulary::text::capitalize;
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 
 use super::Suggestion;
 
@@ -13,7 +14,7 @@ const NEEDS_SHELL: &str = "This has to be repaired by hand. Press `Y` to see how
 
 /// The commands that the lab advises, each with its group, the most urgent first. The lost writes are counted before a
 /// repair discards them, but after there is one primary again.
-pub(super) fn advice(lab: &Lab) -> Vec<(Model<'_>, Command)> {
+pub(super) fn advice(lab: &Lab) -> Vec<(LabModel<'_>, Command)> {
     let (worst, situation) = lab.situation(0);
     let mut all = Vec::new();
     if !is_emergency(&situation) {
@@ -43,7 +44,7 @@ pub(super) fn is_emergency(situation: &Situation) -> bool {
 pub(super) fn next_repair(lab: &Lab) -> Option<Suggestion> {
     let (text, command) = match advice(lab).into_iter().next() {
         Some((model, command)) => {
-            let text = format!("{}.", capitalize(&command.describe_as_repair(model)));
+            let text = format!("{}.", capitalize(&describe_as_repair(&command, model.state())));
             // A line of `sh` is too long to type.
             if command.split_group().1.shell_script().is_some() {
                 (format!("{text} Press `Y`."), WhyCommand::Cluster.into())

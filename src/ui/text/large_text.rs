@@ -8,7 +8,7 @@ use replab_model::cluster::command::LabCommand;
 use replab_model::diagnosis::situation::Situation;
 use replab_model::lessons::script::{Script, Step, StepKind};
 use replab_model::vocabulary::text::{capitalize, count_with_noun, singular_or_plural};
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 
 use crate::panels::lesson;
 use crate::screen::header::headline::{Headline, severity_style};
@@ -32,7 +32,7 @@ const QUARTERS: [&str; 16] = [
 /// The lesson's sentence, or else the lab's situation in a few words.
 fn headline_sentence(lab: &Lab, view: &View) -> (String, Style) {
     let model = lab.group_at(view.group);
-    let script = model.shared.script.as_ref().filter(|script| !script.is_over());
+    let script = model.script().filter(|script| !script.is_over());
     let step = script.and_then(|script| view.text_before_explanation(script).or(script.displayed_text_step()));
     let (text, style) = match step {
         Some(step) if model.shared.engine_down.is_none() => lesson_sentence(model, step, view),
@@ -90,16 +90,16 @@ fn describe_lost_writes(lost: u64) -> String {
 
 /// The sentence for a lesson's text: the lost writes if the text is about them; else a metric that reports a loss, or
 /// the first metric of an `observe` step; else that of `step_sentence`.
-fn lesson_sentence(model: Model, step: &Step, view: &View) -> (String, Style) {
+fn lesson_sentence(model: LabModel, step: &Step, view: &View) -> (String, Style) {
     let theme = &view.theme;
     let loss = if matches!(step.kind, StepKind::Ask(_)) {
         None
     } else {
-        step.show.iter().find(|metric| metric.reports_loss(model))
+        step.show.iter().find(|metric| metric.reports_loss(model.state()))
     };
 
     let is_verdict = loss.is_some_and(|metric| matches!(metric.quantity_name(), "lost" | "acked_lost"))
-        || model.shared.script.as_ref().is_some_and(is_freshly_verified);
+        || model.script().is_some_and(is_freshly_verified);
     if is_verdict
         && let Some(verification) = &model.verification
         && verification.lost > 0
@@ -134,10 +134,10 @@ fn is_freshly_verified(script: &Script) -> bool {
 }
 
 /// Of a question, the sentence that asks; of its answer, the right choice; of any other step, its headline.
-fn step_sentence(model: Model, step: &Step) -> String {
+fn step_sentence(model: LabModel, step: &Step) -> String {
     match &step.kind {
         StepKind::Reveal(asked_at) => {
-            let script = model.shared.script.as_ref();
+            let script = model.script();
             let question = script.and_then(|script| script.question_at_step(*asked_at));
             question
                 .and_then(|q| q.choices.get(q.answer).cloned())
@@ -155,8 +155,8 @@ fn step_sentence(model: Model, step: &Step) -> String {
 }
 
 /// The question that is asked now with its choices, if all of it fits.
-fn question_with_choices(text: &str, model: Model, area: Rect) -> Option<Vec<String>> {
-    let script = model.shared.script.as_ref().filter(|script| !script.is_over())?;
+fn question_with_choices(text: &str, model: LabModel, area: Rect) -> Option<Vec<String>> {
+    let script = model.script().filter(|script| !script.is_over())?;
     let choices: Vec<String> = lesson::text::choices(script)
         .map(|(digit, choice)| with_font_punctuation(&format!("{digit} {choice}")))
         .collect();
@@ -195,7 +195,7 @@ pub(crate) fn needed_height(area: Rect, lab: &Lab, view: &View) -> u16 {
         return 2;
     }
     // A sandbox's sentence changes by itself, and the servers below it mustn't move.
-    if model.shared.script.is_none() {
+    if model.script().is_none() {
         return (area.height * SANDBOX_PERCENT / 100 / LETTER.1).max(1) * LETTER.1;
     }
 
@@ -228,7 +228,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, lab: &Lab, view: &View) {
         return;
     }
 
-    if model.shared.script.is_none() {
+    if model.script().is_none() {
         return fill_with_sentence(buf, area, &text, style);
     }
 

@@ -11,7 +11,7 @@ impl View {
     pub fn sync_with_sandbox(&mut self, lab: &Lab) {
         let journal = &lab.shared.journal;
         let first_new = std::mem::replace(&mut self.seen_journal_entries, journal.total_entries_written());
-        if lab.shared.script.is_some() || lab.shared.stage != LabStage::Live {
+        if lab.script().is_some() || lab.shared.stage != LabStage::Live {
             self.is_trace_dismissed = false;
             return;
         }

@@ -1,7 +1,7 @@
 //! Keeps the estimated loss of a failover from going back and forth by one write, as it does while a write is in transit.
 
 use replab_model::cluster::work::loss_estimate::LossEstimate;
-use replab_model::{Model, Node, Stamp};
+use replab_model::{LabModel, Node, Stamp};
 
 /// An estimate that differs by a single write is only shown once it has lasted this long.
 const STEADY_MS: u64 = 2_000;
@@ -16,7 +16,7 @@ pub struct SteadyEstimate {
 
 impl SteadyEstimate {
     /// Takes the estimate that a frame is about to show.
-    pub(crate) fn follow(&mut self, model: Model) {
+    pub(crate) fn follow(&mut self, model: LabModel) {
         let estimate = model.takeover().map(|takeover| model.estimate_loss(&takeover));
         if let Some(estimate @ LossEstimate::About(writes)) = estimate
             && self.steadied(estimate, model) == estimate
@@ -27,7 +27,7 @@ impl SteadyEstimate {
     }
 
     /// Once the primary has failed, the estimate doesn't change any more, and is shown as it is.
-    pub(crate) fn steadied(&self, estimate: LossEstimate, model: Model) -> LossEstimate {
+    pub(crate) fn steadied(&self, estimate: LossEstimate, model: LabModel) -> LossEstimate {
         let was_true_lately = model.shared.now.0.abs_diff(self.true_at.0) < STEADY_MS * 1_000;
         let is_changing = model.primary_node().is_some_and(Node::is_responding);
         match estimate {

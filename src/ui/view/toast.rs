@@ -3,7 +3,7 @@
 use replab_model::cluster::command::Command;
 use replab_model::cluster::journal::Tone;
 use replab_model::commands::admit::check_admission;
-use replab_model::{Model, Stamp};
+use replab_model::{LabModel, Stamp};
 
 use crate::input::bindings::binding_for;
 use crate::input::keys::{Intent, Key};
@@ -55,7 +55,7 @@ impl View {
     }
 
     /// Like [`Self::show_refusal`], for as long as the reason holds.
-    pub(crate) fn refuse(&mut self, model: Model, request: Request, why: String) -> Option<Intent> {
+    pub(crate) fn refuse(&mut self, model: LabModel, request: Request, why: String) -> Option<Intent> {
         self.show_refusal(&why);
         // Some reasons only show when the key is pressed.
         if self.why_refused(model, &request).as_ref() == Some(&why) {
@@ -64,14 +64,14 @@ impl View {
         None
     }
 
-    fn why_refused(&self, model: Model, request: &Request) -> Option<String> {
+    fn why_refused(&self, model: LabModel, request: &Request) -> Option<String> {
         match request {
             Request::Key(key) => binding_for(*key)?.unavailable_reason(model, self),
-            Request::Command(command) => check_admission(model, command).err(),
+            Request::Command(command) => check_admission(model.state(), command).err(),
         }
     }
 
-    pub(super) fn drop_outdated_toast(&mut self, model: Model) {
+    pub(super) fn drop_outdated_toast(&mut self, model: LabModel) {
         if let Some((request, why)) = self.toast.as_ref().and_then(|toast| toast.refusal.as_ref())
             && self.why_refused(model, request).as_ref() != Some(why)
         {
@@ -80,7 +80,7 @@ impl View {
     }
 
     /// Keeps an old toast from hiding what has happened since.
-    pub(super) fn drop_toast_for_news(&mut self, model: Model) {
+    pub(super) fn drop_toast_for_news(&mut self, model: LabModel) {
         let Some(toast) = &mut self.toast else { return };
         let shown_at = *toast.shown_at.get_or_insert(model.shared.now);
         let has_news = model

@@ -3,7 +3,7 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::work::history::ChartPoint;
 use replab_model::vocabulary::time_axis::TimeAxis;
 
@@ -16,7 +16,7 @@ const BLOCKS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█
 const MAX_INTERVAL_MS: u64 = 5_000;
 
 /// The recent points. An axis that begins before them gets the coarser ones of the whole run first.
-fn points_on(axis: TimeAxis, model: Model<'_>) -> Vec<&ChartPoint> {
+fn points_on(axis: TimeAxis, model: LabModel<'_>) -> Vec<&ChartPoint> {
     let history = &model.group.history;
     let start = axis.period().start;
     let mut points = Vec::new();
@@ -30,7 +30,7 @@ fn points_on(axis: TimeAxis, model: Model<'_>) -> Vec<&ChartPoint> {
 
 /// Each column that has a value, with the greatest one among the points of all groups.
 pub(crate) fn worst_in_each_column<T: Copy + Ord>(
-    groups: &[Model],
+    groups: &[LabModel],
     axis: TimeAxis,
     value: impl Fn(&ChartPoint) -> Option<T>,
 ) -> Vec<(usize, T)> {

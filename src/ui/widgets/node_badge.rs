@@ -2,7 +2,7 @@
 
 use ratatui::style::Style;
 use replab_model::cluster::nodes::sample::{NodeState, Role};
-use replab_model::{LabStage, Model, Node};
+use replab_model::{LabModel, LabStage, Node};
 
 use crate::theme::Theme;
 
@@ -19,7 +19,7 @@ pub(crate) struct NodeBadge {
     pub style: Style,
 }
 
-pub(crate) fn badge_for_node(model: Model, node: &Node, theme: &Theme) -> NodeBadge {
+pub(crate) fn badge_for_node(model: LabModel, node: &Node, theme: &Theme) -> NodeBadge {
     let badge = |glyph, word, style| NodeBadge { glyph, word, style };
     match node.state {
         NodeState::Frozen => badge("❄", "frozen", theme.warn),
@@ -45,7 +45,7 @@ pub(crate) fn badge_for_node(model: Model, node: &Node, theme: &Theme) -> NodeBa
 }
 
 /// Whether no server has run there, and the lab isn't about to start one.
-fn is_empty(model: Model, node: &Node) -> bool {
+fn is_empty(model: LabModel, node: &Node) -> bool {
     let is_live = model.shared.stage == LabStage::Live && !model.shared.is_resetting();
     is_live && node.sample.is_none() && node.upstream.is_none() && model.pending_start_of(&node.name).is_none()
 }

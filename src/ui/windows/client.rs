@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::work::client_log::Exchange;
 use replab_model::cluster::work::ledger::Ack;
 
@@ -26,7 +26,7 @@ impl Window for ClientWindow {
         "the clients' window"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: LabModel, view: &View) {
         let theme = &view.theme;
         let log = &model.writer.log;
         let title = log
@@ -51,7 +51,7 @@ impl Window for ClientWindow {
         );
     }
 
-    fn key(&mut self, key: Key, _: Model, _: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, _: LabModel, _: &mut View) -> WindowOutcome {
         match key {
             Key::Home => self.scrolled_back = 1_000,
             _ if try_scroll_from_bottom(&mut self.scrolled_back, key) => {}

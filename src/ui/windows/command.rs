@@ -8,7 +8,7 @@ use ratatui::text::Span;
 use replab_model::cluster::command::{Command, ParseCommandError, WATCH_EXAMPLE};
 use replab_model::commands::admit::check_admission;
 use replab_model::commands::routing::group_named_by;
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 
 use crate::input::keys::{Intent, Key, parse_eject_directory, parse_share_argument};
 use crate::panels::console;
@@ -39,7 +39,7 @@ impl CommandWindow {
     }
 
     /// Offers to watch the user's last query. If that is being watched already, it offers the end of the watch.
-    pub fn for_watch(model: Model) -> Self {
+    pub fn for_watch(model: LabModel) -> Self {
         let watched = model.shared.watch.as_ref().map(|watch| watch.query.as_str());
         let last_query = model.shared.last_query_of_user();
         let argument = match last_query.as_deref() {
@@ -65,7 +65,7 @@ impl CommandWindow {
     }
 
     /// Runs the command. One that can't run now stays, with the reason.
-    fn submit_command(&self, model: Model, view: &mut View) -> WindowOutcome {
+    fn submit_command(&self, model: LabModel, view: &mut View) -> WindowOutcome {
         if let Some(directory) = parse_eject_directory(self.input.text()) {
             return WindowOutcome::Close(Some(Intent::Eject(directory.to_owned())));
         }
@@ -141,9 +141,9 @@ impl Window for CommandWindow {
     }
 
     /// The console draws it.
-    fn draw(&self, _: &mut Buffer, _: Model, _: &View) {}
+    fn draw(&self, _: &mut Buffer, _: LabModel, _: &View) {}
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, model: LabModel, view: &mut View) -> WindowOutcome {
         let list = completions(model, self.input.text());
         self.selected = self.selected.filter(|p| *p < list.len());
         let back = self.recalled.as_ref().map_or(0, |(back, _)| *back);
@@ -187,11 +187,11 @@ impl Window for CommandWindow {
 
 /// The line above the prompt: whether the text is a command, and whether that can run now. None while the completions say
 /// enough.
-fn validation_message(text: &str, has_completions: bool, model: Model, theme: &Theme) -> Option<Span<'static>> {
+fn validation_message(text: &str, has_completions: bool, model: LabModel, theme: &Theme) -> Option<Span<'static>> {
     Some(match text.parse::<Command>() {
         Err(ParseCommandError::Empty | ParseCommandError::Verb { .. }) if has_completions => return None,
         Err(why) => span!("{why}"),
-        Ok(command) => match check_admission(model, &command) {
+        Ok(command) => match check_admission(model.state(), &command) {
             Ok(()) => Span::styled("✔ Enter runs it", theme.good),
             Err(why) => span!(theme.warn; "▲ not now: {why}"),
         },

@@ -3,7 +3,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::Command;
 use replab_model::commands::admit::check_admission;
 
@@ -29,7 +29,7 @@ pub struct CommandList {
 
 impl CommandList {
     /// The list for the window that this key opens.
-    pub(super) fn for_key(key: char, model: Model) -> Self {
+    pub(super) fn for_key(key: char, model: LabModel) -> Self {
         Self {
             requested: requested_in_window(key, model).cloned(),
             ..Self::default()
@@ -50,7 +50,7 @@ impl CommandList {
         key: Key,
         choices: &[CommandChoice],
         partner_count: usize,
-        model: Model,
+        model: LabModel,
         view: &mut View,
     ) -> WindowOutcome {
         match key {
@@ -66,11 +66,11 @@ impl CommandList {
     }
 
     /// Draws the list. The command under the cursor has arrows where its amount can be changed.
-    pub(super) fn draw(&self, buf: &mut Buffer, area: Rect, choices: &[CommandChoice], model: Model, view: &View) {
+    pub(super) fn draw(&self, buf: &mut Buffer, area: Rect, choices: &[CommandChoice], model: LabModel, view: &View) {
         let theme = &view.theme;
         for (i, (command, help)) in choices.iter().enumerate() {
             let is_selected = self.line == i;
-            let refusal = check_admission(model, command).err();
+            let refusal = check_admission(model.state(), command).err();
             let shows_arrows = is_selected
                 && !(i == 0 && self.requested.is_some())
                 && command

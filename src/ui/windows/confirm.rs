@@ -10,7 +10,7 @@ use replab_model::cluster::patroni::CANNOT_BE_KEPT;
 use replab_model::commands::admit::{check_admission, confirmation_warning};
 use replab_model::commands::routing::{group_named_by, resolve_primary};
 use replab_model::lessons::script::{Bookmark, Script, Step};
-use replab_model::{Lab, LabStage, Model, Node};
+use replab_model::{Lab, LabModel, LabStage, Node};
 
 use crate::input::bindings::instructions::binding_for_command;
 use crate::input::keys::{Intent, Key, QuitMode};
@@ -74,7 +74,7 @@ pub struct ConfirmWindow {
 
 impl ConfirmWindow {
     /// Asks before quitting; the cursor is on what happens by default.
-    pub(crate) fn quit(model: Model, view: &View) -> Self {
+    pub(crate) fn quit(model: LabModel, view: &View) -> Self {
         let default = if view.keep && can_keep_servers(model) {
             'k'
         } else if view.hands_in_automatically {
@@ -113,7 +113,7 @@ impl ConfirmWindow {
     }
 
     /// The letter and the words of each answer.
-    fn answer_keys_and_labels(&self, model: Model) -> Vec<(char, &'static str)> {
+    fn answer_keys_and_labels(&self, model: LabModel) -> Vec<(char, &'static str)> {
         match self.question {
             Confirmation::Run(_) | Confirmation::Unasked(_) | Confirmation::Next(_) | Confirmation::GiveUp => {
                 vec![('y', "yes, do it"), ('n', "no")]
@@ -141,7 +141,7 @@ impl ConfirmWindow {
         }
     }
 
-    fn answer(&self, letter: char, model: Model, view: &mut View) -> Option<Intent> {
+    fn answer(&self, letter: char, model: LabModel, view: &mut View) -> Option<Intent> {
         match (&self.question, letter) {
             (Confirmation::Shell(FirstShell::Command(command)), 'y') => Some(Intent::AllowShell(Some(command.clone()))),
             (Confirmation::Shell(FirstShell::Terminal(request)), 'y') => {
@@ -162,9 +162,9 @@ impl ConfirmWindow {
         }
     }
 
-    fn title_and_text(&self, model: Model) -> (String, String) {
+    fn title_and_text(&self, model: LabModel) -> (String, String) {
         match &self.question {
-            Confirmation::Run(command) => (format!("{command}?"), confirmation_warning(model, command)),
+            Confirmation::Run(command) => (format!("{command}?"), confirmation_warning(model.state(), command)),
             Confirmation::Unasked(command) => (format!("{command}?"), describe_unasked(model, command)),
             Confirmation::Next(next) => {
                 let text = "This lesson isn't over. Its lab will be removed.";
@@ -210,7 +210,7 @@ impl Window for ConfirmWindow {
         matches!(self.question, Confirmation::Resume(_))
     }
 
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: LabModel, view: &View) {
         let theme = &view.theme;
         let (title, mut text) = self.title_and_text(model);
         if self.question == Confirmation::Quit
@@ -219,13 +219,13 @@ impl Window for ConfirmWindow {
             text = format!("{rule} {text}");
         }
         if self.question == Confirmation::Quit
-            && let Some(script) = model.shared.lesson()
+            && let Some(script) = model.lesson()
             && let Some(saved) = view.saved_progress.describe(script)
         {
             text = format!("{saved} {text}");
         }
         if self.question == Confirmation::Quit
-            && let Some(receipt) = model.shared.lesson().and_then(|script| view.hand_in_receipt(script))
+            && let Some(receipt) = model.lesson().and_then(|script| view.hand_in_receipt(script))
         {
             text = format!("{receipt} {text}");
         }
@@ -262,7 +262,7 @@ impl Window for ConfirmWindow {
         widgets::lines(buf, widgets::skip_top_rows(rest, 1), badges);
     }
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, model: LabModel, view: &mut View) -> WindowOutcome {
         let choices = self.answer_keys_and_labels(model);
         let needs_enter = self.needs_enter();
         match key {
@@ -288,8 +288,8 @@ impl Window for ConfirmWindow {
     }
 }
 
-fn describe_bookmark(model: Model, bookmark: &Bookmark) -> String {
-    let Some(script) = model.shared.lesson() else {
+fn describe_bookmark(model: LabModel, bookmark: &Bookmark) -> String {
+    let Some(script) = model.lesson() else {
         return String::new();
     };
 
@@ -299,14 +299,14 @@ fn describe_bookmark(model: Model, bookmark: &Bookmark) -> String {
     )
 }
 
-fn can_keep_servers(model: Model) -> bool {
+fn can_keep_servers(model: LabModel) -> bool {
     model.shared.stage == LabStage::Live && model.patroni.is_none()
 }
 
 /// Whether to ask first: for what can't be undone, for the promotion of a standby that is behind another one, and for a
 /// failover from a primary that is working, or past the user's rows. If a lesson asks for such a command, the warning
 /// would only answer its question.
-fn needs_confirmation(model: Model, command: &Command) -> bool {
+fn needs_confirmation(model: LabModel, command: &Command) -> bool {
     let is_behind = |node| {
         model
             .nodes_ahead_with_lead_bytes(node)
@@ -321,14 +321,14 @@ fn needs_confirmation(model: Model, command: &Command) -> bool {
     command.facts().needs_confirmation || (is_risky_promotion && !is_asked_for(model, command))
 }
 
-fn is_asked_for(model: Model, command: &Command) -> bool {
-    let expected = model.shared.script.as_ref().and_then(Script::expected_command);
+fn is_asked_for(model: LabModel, command: &Command) -> bool {
+    let expected = model.script().and_then(Script::expected_command);
     expected.is_some_and(|wanted| wanted.is_equivalent(command, model.node_names()))
 }
 
 /// Whether the lab's solution of the open task has a command of this kind.
-fn has_verb_of_solution(model: Model, command: &Command) -> bool {
-    let Some(script) = model.shared.script.as_ref().filter(|script| script.has_open_task()) else {
+fn has_verb_of_solution(model: LabModel, command: &Command) -> bool {
+    let Some(script) = model.script().filter(|script| script.has_open_task()) else {
         return false;
     };
     let solution = script.steps[..script.at]
@@ -341,16 +341,16 @@ fn has_verb_of_solution(model: Model, command: &Command) -> bool {
 }
 
 /// Whether the feedback on the screen names the command's key.
-fn is_suggested(model: Model, command: &Command, view: &View) -> bool {
-    let script = model.shared.script.as_ref();
+fn is_suggested(model: LabModel, command: &Command, view: &View) -> bool {
+    let script = model.script();
     let Some(feedback) = script.and_then(|script| script.goal.feedback.as_ref()) else {
         return false;
     };
     binding_for_command(command, model, view).is_some_and(|row| feedback.contains(&format!("`{}`", row.keys[0])))
 }
 
-fn describe_unasked(model: Model, command: &Command) -> String {
-    let script = model.shared.script.as_ref();
+fn describe_unasked(model: LabModel, command: &Command) -> String {
+    let script = model.script();
     let reason = match script.and_then(Script::expected_command) {
         Some(wanted) if wanted.shell_script().is_none() => format!("The lesson asks for {wanted}, not for this."),
         _ if script.is_some_and(Script::has_open_task) => "This changes the cluster.".to_owned(),
@@ -358,16 +358,16 @@ fn describe_unasked(model: Model, command: &Command) -> String {
         _ => "The lesson didn't ask for this.".to_owned(),
     };
     if needs_confirmation(model, command) {
-        return format!("{reason} {}", confirmation_warning(model, command));
+        return format!("{reason} {}", confirmation_warning(model.state(), command));
     }
     format!("{reason} To type a shell command, press Esc and then $.")
 }
 
 impl View {
     /// Submits a typed command, asking for confirmation if it needs one; else returns why it can't run now.
-    pub(crate) fn submit(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
-        let command = resolve_primary(model, &command)?;
-        check_admission(model, &command)?;
+    pub(crate) fn submit(&mut self, model: LabModel, command: Command) -> Result<Option<Intent>, String> {
+        let command = resolve_primary(model.state(), &command)?;
+        check_admission(model.state(), &command)?;
         if command.shell_script().is_some() && self.terminals.needs_consent {
             self.windows
                 .push(Box::new(ConfirmWindow::for_shell(FirstShell::Command(command))));
@@ -395,16 +395,16 @@ impl View {
 
     /// Submits the command of a key. A learner's command that changes something must fit the step, or be confirmed: the
     /// key may be a letter of a shell command that is being typed without a shell.
-    pub(crate) fn submit_key(&mut self, model: Model, command: Command) -> Result<Option<Intent>, String> {
+    pub(crate) fn submit_key(&mut self, model: LabModel, command: Command) -> Result<Option<Intent>, String> {
         let fits_step = is_asked_for(model, &command)
             || has_verb_of_solution(model, &command)
             || is_suggested(model, &command, self);
-        let is_free = model.shared.script.as_ref().is_none_or(|script| script.has_presenter);
+        let is_free = model.script().is_none_or(|script| script.has_presenter);
         if is_free || fits_step || command.facts().read_only {
             return self.submit(model, command);
         }
 
-        check_admission(model, &command)?;
+        check_admission(model.state(), &command)?;
         self.windows.push(Box::new(ConfirmWindow {
             question: Confirmation::Unasked(command),
             choice: NO,
@@ -413,11 +413,11 @@ impl View {
     }
 
     /// Submits a command that was chosen in a window, or tells the user why it can't run.
-    pub(crate) fn run(&mut self, model: Model, command: Command) -> Option<Intent> {
+    pub(crate) fn run(&mut self, model: LabModel, command: Command) -> Option<Intent> {
         // The user may have to step through other values before the one that the lesson asks for, so the same verb is
         // enough.
-        let wanted = model.shared.script.as_ref().and_then(Script::expected_command);
-        let has_task = model.shared.script.as_ref().is_some_and(Script::has_open_task);
+        let wanted = model.script().and_then(Script::expected_command);
+        let has_task = model.script().is_some_and(Script::has_open_task);
         let is_harmless = has_task
             || !command.is_shortcut()
             || wanted.is_some_and(|wanted| wanted.spec().verb == command.spec().verb);

@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::messages::Playback;
 use replab_model::lessons::script::{Script, Step, StepKind};
 
@@ -47,8 +47,8 @@ pub struct ContentsWindow {
 }
 
 impl ContentsWindow {
-    pub(crate) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
-        model.shared.script.as_ref().ok_or("no lesson is running")?;
+    pub(crate) fn open(model: LabModel, _: &View) -> KeyResult<Box<dyn Window>> {
+        model.script().ok_or("no lesson is running")?;
         Ok(Box::new(Self::default()))
     }
 }
@@ -58,9 +58,9 @@ impl Window for ContentsWindow {
         "the contents"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: LabModel, view: &View) {
         let theme = &view.theme;
-        let Some(script) = &model.shared.script else { return };
+        let Some(script) = model.script() else { return };
         let foot = "↑↓ select   Enter goes there   Esc closes";
         let rows = rows(script);
         // The frame and the summary take four rows.
@@ -97,8 +97,8 @@ impl Window for ContentsWindow {
         }
     }
 
-    fn key(&mut self, key: Key, model: Model, _: &mut View) -> WindowOutcome {
-        let Some(script) = &model.shared.script else {
+    fn key(&mut self, key: Key, model: LabModel, _: &mut View) -> WindowOutcome {
+        let Some(script) = model.script() else {
             return WindowOutcome::Close(None);
         };
 

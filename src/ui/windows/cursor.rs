@@ -1,6 +1,6 @@
 //! Cursor movement in windows: scrolling, switching nodes, and cycling through choices.
 
-use replab_model::{Model, NodeName};
+use replab_model::{LabModel, NodeName};
 
 use crate::input::keys::Key;
 
@@ -52,7 +52,7 @@ pub(crate) fn wrapped_index(current: usize, by: isize, len: usize) -> usize {
 }
 
 /// The node `offset` positions after this one in its group. After the last comes the first.
-pub(super) fn node_at_offset(model: Model, node: &NodeName, offset: isize) -> NodeName {
+pub(super) fn node_at_offset(model: LabModel, node: &NodeName, offset: isize) -> NodeName {
     let current = model.nodes.iter().position(|n| n.name == *node).unwrap_or(0);
     let next = model.nodes.get(wrapped_index(current, offset, model.nodes.len()));
     next.map_or_else(|| node.clone(), |n| n.name.clone())

@@ -7,7 +7,7 @@ use ratatui::text::{Line, Span};
 use replab_model::cluster::command::NodeCommand;
 use replab_model::cluster::nodes::sql_result::SqlResult;
 use replab_model::commands::admit::check_admission;
-use replab_model::{Model, NodeName};
+use replab_model::{LabModel, NodeName};
 
 use crate::input::keys::{Intent, Key};
 use crate::text::prose;
@@ -25,21 +25,21 @@ pub struct FilesWindow {
 
 impl FilesWindow {
     /// Opens the window, and returns the command that asks the selected node for its files.
-    pub(crate) fn open(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+    pub(crate) fn open(model: LabModel, view: &mut View) -> KeyResult<Option<Intent>> {
         if view.past.is_some() {
             return Err("files can only be read from a running server".to_owned());
         }
 
         let node = view.require_selected_node(model)?.name.clone();
         let command = NodeCommand::Files(node.clone()).into();
-        check_admission(model, &command)?;
+        check_admission(model.state(), &command)?;
 
         view.windows.push(Box::new(Self { node, scroll: 0 }));
         Ok(Some(Intent::Command(command)))
     }
 
     /// The lines as the files have them.
-    fn files_as_text(&self, model: Model) -> String {
+    fn files_as_text(&self, model: LabModel) -> String {
         let Some((_, files)) = model.node(&self.node).and_then(|node| node.files.as_ref()) else {
             return String::new();
         };
@@ -51,7 +51,7 @@ impl FilesWindow {
     }
 
     /// Goes to another node, which is asked for its files then.
-    fn switch_node(&mut self, offset: isize, model: Model, view: &mut View) -> Option<Intent> {
+    fn switch_node(&mut self, offset: isize, model: LabModel, view: &mut View) -> Option<Intent> {
         *self = Self {
             node: node_at_offset(model, &self.node, offset),
             scroll: 0,
@@ -65,7 +65,7 @@ impl Window for FilesWindow {
         "the files"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: LabModel, view: &View) {
         let node = &self.node;
         let theme = &view.theme;
         let foot = "↑↓ scroll   ←→ other nodes   y copies   Esc closes";
@@ -80,7 +80,7 @@ impl Window for FilesWindow {
         });
     }
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, model: LabModel, view: &mut View) -> WindowOutcome {
         let intent = match key {
             Key::Enter | Key::Char('q' | 'e') => return WindowOutcome::Close(None),
             Key::Left => self.switch_node(-1, model, view),

@@ -2,7 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use replab_model::cluster::command::MemberCommand;
-use replab_model::{Model, Node, NodeName};
+use replab_model::{LabModel, Node, NodeName};
 
 use crate::input::keys::Key;
 use crate::view::{KeyResult, View, Window, WindowOutcome};
@@ -17,7 +17,7 @@ pub struct FollowWindow {
 }
 
 impl FollowWindow {
-    pub(crate) fn open(model: Model, view: &View) -> KeyResult<Box<dyn Window>> {
+    pub(crate) fn open(model: LabModel, view: &View) -> KeyResult<Box<dyn Window>> {
         let node = view.require_selected_node(model)?;
         if node.is_primary() {
             return Err(format!("{} is a primary; select a standby", node.name));
@@ -33,7 +33,7 @@ impl FollowWindow {
     }
 
     /// The nodes that the standby could follow. Responding nodes come first, and among them the primary.
-    fn candidate_upstreams<'a>(&self, model: Model<'a>) -> Vec<&'a Node> {
+    fn candidate_upstreams<'a>(&self, model: LabModel<'a>) -> Vec<&'a Node> {
         let mut others: Vec<_> = model.group.nodes.iter().filter(|n| n.name != self.standby).collect();
         others.sort_by_key(|n| (!n.is_responding(), model.primary.as_ref() != Some(&n.name)));
         others
@@ -45,7 +45,7 @@ impl Window for FollowWindow {
         "the upstream window"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: LabModel, view: &View) {
         let theme = &view.theme;
         let nodes = self.candidate_upstreams(model);
         let title = format!("{} follows", self.standby);
@@ -70,7 +70,7 @@ impl Window for FollowWindow {
         }
     }
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, model: LabModel, view: &mut View) -> WindowOutcome {
         let nodes = self.candidate_upstreams(model);
         if key != Key::Enter {
             move_list_cursor(&mut self.choice, key, nodes.len());

@@ -5,7 +5,7 @@ use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::{CommandSpec, all_command_specs};
 
 use crate::input::bindings::binding::KeyBinding;
@@ -83,7 +83,7 @@ impl HelpWindow {
         }
     }
 
-    fn entries(&self, model: Model, view: &View) -> Vec<HelpEntry> {
+    fn entries(&self, model: LabModel, view: &View) -> Vec<HelpEntry> {
         match &view.past {
             Some(past) => self.time_travel_entries(past),
             // On the start screen there is no lab yet in which a key could act: only a search finds those keys.
@@ -92,7 +92,7 @@ impl HelpWindow {
         }
     }
 
-    fn live_entries(&self, model: Model, view: &View) -> Vec<HelpEntry> {
+    fn live_entries(&self, model: LabModel, view: &View) -> Vec<HelpEntry> {
         let steps = next_steps(model);
         let works = |row: &KeyBinding| model.nodes.is_empty() || steps.iter().any(|s| row.keys.contains(&s.key));
         let why_not = |row: &KeyBinding| {
@@ -144,7 +144,7 @@ impl Window for HelpWindow {
         "keys and glossary"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: LabModel, view: &View) {
         let theme = &view.theme;
         let filter = &self.filter;
         let searching = !filter.text().is_empty();
@@ -211,7 +211,7 @@ impl Window for HelpWindow {
         widgets::draw_scrolled_text(buf, widgets::skip_top_rows(inner, 2), lines, self.scroll);
     }
 
-    fn key(&mut self, key: Key, _: Model, _: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, _: LabModel, _: &mut View) -> WindowOutcome {
         match key {
             Key::Enter => return WindowOutcome::Close(None),
             Key::Char('?') if self.filter.text().is_empty() => return WindowOutcome::Close(None),
@@ -244,8 +244,8 @@ fn start_screen_entries() -> Vec<HelpEntry> {
 }
 
 /// About a dozen keys, each with a summary that fits on one line.
-fn main_keys(model: Model) -> Vec<(&'static str, &'static str)> {
-    let is_lesson = model.shared.script.is_some();
+fn main_keys(model: LabModel) -> Vec<(&'static str, &'static str)> {
+    let is_lesson = model.script().is_some();
     let has_groups = model.group_name.is_some();
     let has_patroni = model.patroni.is_some();
     let has_standbys = model.nodes.len() > 1;

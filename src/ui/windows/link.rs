@@ -6,7 +6,7 @@ use replab_model::cluster::command::{Command, LinkCommand};
 use replab_model::cluster::network::links::{
     DirectionTraffic, LinkDelay, LinkEnd, LinkFault, LinkFaultKind, LinkSelector, Traffic,
 };
-use replab_model::{Model, NodeName};
+use replab_model::{LabModel, NodeName};
 
 use crate::input::keys::Key;
 use crate::text::metrics;
@@ -43,7 +43,7 @@ impl LinkWindow {
         }
     }
 
-    pub(crate) fn open(model: Model, view: &View) -> KeyResult<Box<dyn Window>> {
+    pub(crate) fn open(model: LabModel, view: &View) -> KeyResult<Box<dyn Window>> {
         Ok(Box::new(Self {
             list: CommandList::for_key('n', model),
             ..Self::new(view.require_selected_node(model)?.name.clone())
@@ -51,7 +51,7 @@ impl LinkWindow {
     }
 
     /// The ends that the node has links with: its upstream first, the clients last.
-    fn linked_ends(&self, model: Model) -> Vec<LinkEnd> {
+    fn linked_ends(&self, model: LabModel) -> Vec<LinkEnd> {
         let me = LinkEnd::from(self.node.clone());
         let nodes = model.node_names().cloned().map(LinkEnd::from);
         let mut ends: Vec<LinkEnd> = nodes
@@ -64,7 +64,7 @@ impl LinkWindow {
     }
 
     /// Both ends of the link shown: the node's own, and the other.
-    fn selected_link_ends(&self, model: Model) -> (LinkEnd, LinkEnd) {
+    fn selected_link_ends(&self, model: LabModel) -> (LinkEnd, LinkEnd) {
         let other = self
             .linked_ends(model)
             .into_iter()
@@ -127,7 +127,7 @@ impl Window for LinkWindow {
         "the link window"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: LabModel, view: &View) {
         let (me, other) = self.selected_link_ends(model);
         let commands = self.link_command_choices(&me, &other);
         let foot = "↑↓ select   ←→ amount   Tab other link   Enter applies   Esc";
@@ -144,7 +144,7 @@ impl Window for LinkWindow {
             .draw(buf, widgets::skip_top_rows(rest, 1), &commands, model, view);
     }
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, model: LabModel, view: &mut View) -> WindowOutcome {
         match key {
             Key::Left => self.amount = self.amount.saturating_sub(1),
             Key::Right => self.amount = (self.amount + 1).min(4),
@@ -160,7 +160,7 @@ impl Window for LinkWindow {
     }
 }
 
-fn link_state_line(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Line<'static> {
+fn link_state_line(model: LabModel, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Line<'static> {
     let is_on_link = |f: &&LinkFault| [(a, b), (b, a)].contains(&(&f.from, &f.to));
     let faults: Vec<String> = model
         .shared
@@ -193,7 +193,7 @@ fn link_state_line(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Lin
     Line::styled(format!("{distance}{}", faults.join("   ")), theme.bad)
 }
 
-fn link_traffic_lines(model: Model, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Vec<Line<'static>> {
+fn link_traffic_lines(model: LabModel, a: &LinkEnd, b: &LinkEnd, theme: &Theme) -> Vec<Line<'static>> {
     let is_on_link = |t: &&Traffic| !t.external && [(a, b), (b, a)].contains(&(&t.from, &t.to));
     let Some(traffic) = model.shared.traffic.iter().find(is_on_link) else {
         let why = match &model.shared.platform.direct_links {

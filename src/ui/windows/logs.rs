@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::{LogEntry, Model, Node, NodeName};
+use replab_model::{LabModel, LogEntry, Node, NodeName};
 
 use crate::input::keys::Key;
 use crate::text::{metrics, prose};
@@ -68,7 +68,7 @@ impl Window for LogsWindow {
         "a server's log"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: LabModel, view: &View) {
         let name = &self.node;
         let filter = &self.filter;
         let theme = &view.theme;
@@ -100,7 +100,7 @@ impl Window for LogsWindow {
         widgets::lines(buf, widgets::skip_top_rows(inner, filter_rows), lines);
     }
 
-    fn key(&mut self, key: Key, model: Model, _: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, model: LabModel, _: &mut View) -> WindowOutcome {
         match key {
             Key::Esc => {
                 self.filter = InputLine::default();

@@ -1,7 +1,9 @@
 //! The recipes that a lesson's last text only names, one at a time. During a turn, it has the real command instead.
 
 use ratatui::buffer::Buffer;
-use replab_model::Model;
+use replab_model::LabModel;
+use replab_model::commands::by_hand::by_hand;
+use replab_model::commands::examples::example;
 use replab_model::lessons::script::Script;
 use replab_scenario::recipes::{Recipe, related_recipes};
 
@@ -24,7 +26,7 @@ pub struct RecipesWindow {
 }
 
 impl RecipesWindow {
-    pub(crate) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
+    pub(crate) fn open(model: LabModel, _: &View) -> KeyResult<Box<dyn Window>> {
         let script = running_lesson(model)?;
         let mut recipes = Vec::from_iter(example_for_turn(script, model));
         recipes.extend(related_recipes(script).map(Recipe::markdown_with_title));
@@ -45,17 +47,17 @@ impl RecipesWindow {
 }
 
 /// The real command for a turn that the lab's shells can't do, or that the lesson wouldn't notice there.
-pub(crate) fn example_for_turn(script: &Script, model: Model) -> Option<String> {
+pub(crate) fn example_for_turn(script: &Script, model: LabModel) -> Option<String> {
     let wanted = script.expected_command()?;
-    if wanted.sql().is_some() || !script.lines_to_type(model).is_empty() {
+    if wanted.sql().is_some() || !script.lines_to_type(model.state()).is_empty() {
         return None;
     }
 
     let last_shell_line = || {
-        let line = wanted.by_hand(model)?.lines.pop()?;
+        let line = by_hand(&wanted, model.state())?.lines.pop()?;
         Some(format!("on {}: `{}`", line.node, line.script))
     };
-    let example = wanted.example(model).or_else(last_shell_line)?;
+    let example = example(&wanted, model.state()).or_else(last_shell_line)?;
     Some(format!(
         "# Without replab\n\nInstead of `{wanted}`, you could do this {example}"
     ))
@@ -66,7 +68,7 @@ impl Window for RecipesWindow {
         "the recipes"
     }
 
-    fn draw(&self, buf: &mut Buffer, _: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, _: LabModel, view: &View) {
         let title = format!("On your own server ({} of {})", self.shown + 1, self.recipes.len());
         let foot = "←→ recipes  ↑↓ scroll  Esc closes  HOST$ is a shell, HOST=# is psql";
         // The frame takes two rows, and with its margins four columns.
@@ -77,7 +79,7 @@ impl Window for RecipesWindow {
         widgets::draw_scrolled_text(buf, inner, lines, self.scroll);
     }
 
-    fn key(&mut self, key: Key, _: Model, _: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, _: LabModel, _: &mut View) -> WindowOutcome {
         match key {
             Key::Right | Key::Tab | Key::Char(' ') => self.turn_page(1),
             Key::Left | Key::BackTab => self.turn_page(-1),

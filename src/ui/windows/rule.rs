@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::{Command, RuleCommand};
 use replab_model::cluster::replication::sync_rule::SyncRule;
 
@@ -70,7 +70,7 @@ pub struct RuleWindow {
 
 impl RuleWindow {
     /// The rule that the lesson asks for, or else the one in force, and the nodes that it doesn't list yet.
-    pub fn new(model: Model) -> Self {
+    pub fn new(model: LabModel) -> Self {
         let rule = match requested_in_window('s', model).and_then(Command::requested_rule) {
             Some(rule) => rule.clone(),
             None => model.write_target_rule().unwrap_or_default(),
@@ -117,7 +117,7 @@ impl RuleWindow {
     }
 
     /// Sets the kind. FIRST and ANY need names, so if none is ticked, this ticks the server's own standbys.
-    fn change_kind(&mut self, kind: RuleKind, model: Model) {
+    fn change_kind(&mut self, kind: RuleKind, model: LabModel) {
         self.kind = kind;
         if self.edited_rule().is_none()
             && let Some(server) = model.write_target_name()
@@ -143,7 +143,7 @@ impl RuleWindow {
     }
 
     /// The SQL that sets the rule, and what it means.
-    fn draw_explanation(&self, buf: &mut Buffer, area: Rect, model: Model, theme: &Theme) {
+    fn draw_explanation(&self, buf: &mut Buffer, area: Rect, model: LabModel, theme: &Theme) {
         let width = usize::from(area.width);
         let Some(rule) = self.edited_rule() else {
             let text = "▲ No standby is ticked. Tick one with Space, or choose the kind \"off\".";
@@ -169,7 +169,7 @@ impl Window for RuleWindow {
         "the synchronous rule"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: LabModel, view: &View) {
         let theme = &view.theme;
         let foot = "↑↓ line   ←→ change   Space marks   [ and ] reorder   Enter applies   Esc";
         let whose =
@@ -229,7 +229,7 @@ impl Window for RuleWindow {
         self.draw_explanation(buf, widgets::skip_top_rows(rest, 1), model, theme);
     }
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, model: LabModel, view: &mut View) -> WindowOutcome {
         let line_count = FIRST_NAME_LINE + self.names.len();
         match (key, self.line) {
             (Key::Enter, _) => {

@@ -6,7 +6,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style};
 use ratatui::text::Line;
-use replab_model::Model;
+use replab_model::LabModel;
 
 use crate::class::ClassStatus;
 use crate::input::keys::{Intent, Key};
@@ -37,7 +37,7 @@ impl Window for ShareWindow {
         }
     }
 
-    fn draw(&self, buf: &mut Buffer, _: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, _: LabModel, view: &View) {
         let other_page = if self.shows_list { "address" } else { "pairs" };
         let foot = format!("Tab {other_page}   o stops sharing   Esc closes");
         let title = match &view.audience {
@@ -57,7 +57,7 @@ impl Window for ShareWindow {
         }
     }
 
-    fn key(&mut self, key: Key, _: Model, _: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, _: LabModel, _: &mut View) -> WindowOutcome {
         match key {
             Key::Tab => self.shows_list = !self.shows_list,
             Key::Char('o') => return WindowOutcome::Close(Some(Intent::Share("off".to_owned()))),

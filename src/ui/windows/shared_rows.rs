@@ -1,7 +1,7 @@
 //! The rows that the shown group shares with another one: compare them, create a conflict, set the conflict policy.
 
 use ratatui::buffer::Buffer;
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::{SharedRowsCommand, SubscriptionCommand};
 use replab_model::cluster::nodes::topology::GroupName;
 use replab_model::cluster::primaries::shared_rows::{ConflictKind, ConflictPolicy};
@@ -28,7 +28,7 @@ const POLICIES: [(ConflictPolicy, &str); 4] = [
 ];
 
 /// The groups whose writes the shown one gets.
-fn publishing_groups(model: Model<'_>) -> Vec<&GroupName> {
+fn publishing_groups(model: LabModel<'_>) -> Vec<&GroupName> {
     model
         .incoming_subscriptions()
         .map(|subscription| &subscription.from)
@@ -42,7 +42,7 @@ pub struct SharedRowsWindow {
 }
 
 impl SharedRowsWindow {
-    pub(crate) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
+    pub(crate) fn open(model: LabModel, _: &View) -> KeyResult<Box<dyn Window>> {
         let why = "this group doesn't subscribe to another; `replab up --masters 2` opens a lab with two groups that \
              share rows";
         model.incoming_subscriptions().next().ok_or(why)?;
@@ -52,7 +52,7 @@ impl SharedRowsWindow {
     }
 
     /// The commands for rows that the shown group shares with another one, and what each does.
-    fn command_choices(&self, model: Model) -> Vec<CommandChoice> {
+    fn command_choices(&self, model: LabModel) -> Vec<CommandChoice> {
         let others = publishing_groups(model);
         let Some(shown) = &model.group_name else {
             return Vec::new();
@@ -101,7 +101,7 @@ impl Window for SharedRowsWindow {
         "shared rows"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: LabModel, view: &View) {
         let commands = self.command_choices(model);
         let shown = model.group_name.as_ref().map_or("", |name| name.as_str());
         let other = publishing_groups(model)
@@ -113,7 +113,7 @@ impl Window for SharedRowsWindow {
         self.list.draw(buf, inner, &commands, model, view);
     }
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, model: LabModel, view: &mut View) -> WindowOutcome {
         self.list.handle_key(
             key,
             &self.command_choices(model),

@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::text::{Line, Span};
 use replab_model::vocabulary::steps::{format_as_shell_script, join_steps};
-use replab_model::{ExactStep, Model};
+use replab_model::{ExactStep, LabModel};
 
 use crate::input::keys::{Intent, Key};
 use crate::text::{metrics, prose};
@@ -23,14 +23,14 @@ pub struct StepsWindow {
 
 impl StepsWindow {
     /// Shows the selected entry, or the last action.
-    pub fn new(model: Model, view: &View) -> Self {
+    pub fn new(model: LabModel, view: &View) -> Self {
         let entry = view
             .journal
             .unwrap_or_else(|| model.shared.journal.last_entry_number_with_steps());
         Self { entry, scroll: 0 }
     }
 
-    fn lines(&self, model: Model, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+    fn lines(&self, model: LabModel, width: usize, theme: &Theme) -> Vec<Line<'static>> {
         let Some((n, entry)) = model.visible_journal_entry(self.entry) else {
             return vec![Line::styled("Nothing has happened yet.", theme.dim)];
         };
@@ -65,7 +65,7 @@ impl StepsWindow {
     }
 
     /// Copies the steps, or the entry itself where there are none.
-    pub(crate) fn copy(&self, model: Model, view: &mut View) -> Option<Intent> {
+    pub(crate) fn copy(&self, model: LabModel, view: &mut View) -> Option<Intent> {
         let (n, entry) = model.visible_journal_entry(self.entry)?;
         let (text, how) = match model.shared.journal.steps_of_entry(n) {
             [] => (entry.text.clone(), ""),
@@ -83,14 +83,14 @@ impl Window for StepsWindow {
         "the steps of an action"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: LabModel, view: &View) {
         let theme = &view.theme;
         let foot = "↑↓ scroll   ←→ other entries   y copies   Esc closes";
         let frame = (100, "What was done", foot);
         draw_text_window(buf, frame, self.scroll, theme, |width| self.lines(model, width, theme));
     }
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, model: LabModel, view: &mut View) -> WindowOutcome {
         let nearest = |n: usize| model.visible_journal_entry(n).map_or(0, |(n, _)| n);
         self.entry = nearest(self.entry);
         match key {
@@ -112,7 +112,7 @@ impl Window for StepsWindow {
 }
 
 /// How the steps compare with what the user would do by hand.
-fn manual_steps_note(steps: &[ExactStep], model: Model) -> &'static str {
+fn manual_steps_note(steps: &[ExactStep], model: LabModel) -> &'static str {
     if steps.iter().any(|step| matches!(step, ExactStep::RealWorld(_))) {
         "The lab did this in its own way. Between real servers, the commands in parentheses do the same."
     } else if model.shared.can_show_steps_as_shell() {

@@ -5,7 +5,7 @@ use ratatui::buffer::Buffer;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::failover::transactions::{Transaction, TransactionCount, describe_tables};
 use replab_model::cluster::primaries::row_changes;
 use replab_model::cluster::work::ledger::count;
@@ -30,7 +30,7 @@ pub struct VerdictWindow {
 }
 
 impl VerdictWindow {
-    pub(crate) fn open(model: Model, _: &View) -> KeyResult<Box<dyn Window>> {
+    pub(crate) fn open(model: LabModel, _: &View) -> KeyResult<Box<dyn Window>> {
         if model.verification.is_none() && lost_transactions(model).is_none() {
             return Err("no node has been read yet: v reads them".to_owned());
         }
@@ -39,8 +39,8 @@ impl VerdictWindow {
 }
 
 /// None if there are none to list. A lesson may ask about them, so it only shows them after a `verify`.
-fn lost_transactions(model: Model) -> Option<TransactionCount> {
-    let may_show = model.shared.script.is_none() || model.current_verification().is_some();
+fn lost_transactions(model: LabModel) -> Option<TransactionCount> {
+    let may_show = model.script().is_none() || model.current_verification().is_some();
     let count = model.disclosed_lost_transactions()?;
     (may_show && count.transactions > 0).then_some(count)
 }
@@ -50,7 +50,7 @@ impl Window for VerdictWindow {
         "the verdict"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: LabModel, view: &View) {
         let theme = &view.theme;
         let title = match &model.verification {
             Some(verification) => format!("Verdict, read at {}", verification.at.format_elapsed()),
@@ -77,7 +77,7 @@ impl Window for VerdictWindow {
     }
 
     /// Any key that doesn't scroll closes it.
-    fn key(&mut self, key: Key, _: Model, _: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, _: LabModel, _: &mut View) -> WindowOutcome {
         if !matches!(
             key,
             Key::Up | Key::Down | Key::PageUp | Key::PageDown | Key::Home | Key::End

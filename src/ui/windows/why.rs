@@ -6,8 +6,10 @@ use replab_model::cluster::command::WhyCommand;
 use replab_model::cluster::symptom::Level;
 use replab_model::commands::admit::check_admission;
 use replab_model::commands::routing::group_named_by;
+use replab_model::commands::why::diagnoses;
+use replab_model::commands::why::statuses;
 use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 
 use crate::input::keys::{Intent, Key};
 use crate::text::prose;
@@ -45,9 +47,9 @@ impl WhyWindow {
     }
 
     /// Opens the window for all nodes. In a running lab it also returns the command, so that a task counts the hint.
-    pub(crate) fn open(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+    pub(crate) fn open(model: LabModel, view: &mut View) -> KeyResult<Option<Intent>> {
         let command = WhyCommand::Cluster.into();
-        check_admission(model, &command)?;
+        check_admission(model.state(), &command)?;
 
         // The header also shows the findings of other groups.
         if model.findings().is_empty()
@@ -59,23 +61,23 @@ impl WhyWindow {
         Ok(view.past.is_none().then_some(Intent::Command(command)))
     }
 
-    fn findings(&self, model: Model) -> Vec<(Level, Diagnosis)> {
+    fn findings(&self, model: LabModel) -> Vec<(Level, Diagnosis)> {
         if model.shared.disclosure().hides_causes {
             Vec::new()
         } else {
-            self.asked.diagnoses(model)
+            diagnoses(&self.asked, model.state())
         }
     }
 
     /// What the window says without a finding.
-    fn health_lines(&self, model: Model, view: &View, width: usize) -> Vec<Line<'static>> {
+    fn health_lines(&self, model: LabModel, view: &View, width: usize) -> Vec<Line<'static>> {
         let theme = &view.theme;
         if model.shared.disclosure().hides_causes {
             let text = "During a task the causes are hidden. Asking for them with Y counts as a hint.";
             return prose::wrap(text, theme.dim, width);
         }
 
-        let statuses = self.asked.statuses(model);
+        let statuses = statuses(&self.asked, model.state());
         let mut texts = Vec::new();
         if let Some(stale) = statuses.iter().find(|status| status.has_stale_reads) {
             texts.push((format!("▲ {}", stale.describe_health()), theme.warn));
@@ -110,7 +112,7 @@ impl Window for WhyWindow {
         group_named_by(lab, &self.asked.clone().into())
     }
 
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: LabModel, view: &View) {
         let theme = &view.theme;
         let findings = self.findings(model);
         let at = self.at.min(findings.len().saturating_sub(1));
@@ -135,7 +137,7 @@ impl Window for WhyWindow {
         }
     }
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, model: LabModel, view: &mut View) -> WindowOutcome {
         let findings = self.findings(model);
         let count = findings.len().max(1);
         self.at = self.at.min(count - 1);

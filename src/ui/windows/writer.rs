@@ -2,7 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::macros::span;
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::{Command, Rate, WorkloadCommand};
 use replab_model::vocabulary::terms::CommitLevel;
 
@@ -21,7 +21,7 @@ pub struct WriterWindow {
 
 impl WriterWindow {
     /// The cursor is on the setting that the lesson asks for, if there is one.
-    pub(crate) fn new(model: Model) -> Self {
+    pub(crate) fn new(model: LabModel) -> Self {
         let line = match requested_in_window('w', model).map(|command| command.spec().verb) {
             Some("rate") => 1,
             Some("commit") => 2,
@@ -31,7 +31,7 @@ impl WriterWindow {
     }
 
     /// The command that raises the value under the cursor, or lowers it.
-    fn command_to_adjust_value(&self, model: Model, increase: bool) -> Option<Command> {
+    fn command_to_adjust_value(&self, model: LabModel, increase: bool) -> Option<Command> {
         const CLIENTS: [u32; 10] = [0, 1, 2, 4, 8, 12, 16, 24, 32, 64];
         const RATES: [u32; 10] = [1, 2, 5, 10, 20, 50, 100, 500, 1_000, 5_000];
         let plan = &model.writer.plan;
@@ -54,7 +54,7 @@ impl WriterWindow {
 }
 
 /// The command that pauses or resumes the writer.
-pub(crate) fn pause(model: Model) -> Command {
+pub(crate) fn pause(model: LabModel) -> Command {
     let command = if model.writer.plan.paused {
         WorkloadCommand::Resume
     } else {
@@ -79,7 +79,7 @@ impl Window for WriterWindow {
         "the writer's window"
     }
 
-    fn draw(&self, buf: &mut Buffer, model: Model, view: &View) {
+    fn draw(&self, buf: &mut Buffer, model: LabModel, view: &View) {
         let theme = &view.theme;
         let plan = &model.writer.plan;
         let rate = match plan.rate {
@@ -131,7 +131,7 @@ impl Window for WriterWindow {
         }
     }
 
-    fn key(&mut self, key: Key, model: Model, view: &mut View) -> WindowOutcome {
+    fn key(&mut self, key: Key, model: LabModel, view: &mut View) -> WindowOutcome {
         let increase = match key {
             Key::Enter if let Some(command) = requested_in_window('w', model) => {
                 return WindowOutcome::Close(view.run(model, command.clone()));

@@ -111,7 +111,7 @@ fn present_with_detours(lesson: &str) {
         client.wait().unwrap();
     }
     let (index, end) = RecordingIndex::load(&fs::read(recording).unwrap()).unwrap();
-    let script = end.shared.script.unwrap();
+    let script = end.script().cloned().unwrap();
     assert_eq!((index.warning(), detours), (None, vec![]));
     assert_eq!(
         (script.results.len(), script.passed_and_failed_counts().1),

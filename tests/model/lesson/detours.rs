@@ -121,7 +121,7 @@ fn a_learners_turn_and_homework_keep_their_feedback() {
     assert!(turn.script().last_error.is_some() && !turn.offers_rebuild());
 
     let mut homework = Class::self_study(TALK);
-    homework.script_mut().is_student_copy = true;
+    homework.lab.model.edit_lesson(|script| script.is_student_copy = true);
     homework.lab.asked("pause");
     homework.press(Key::PageDown);
     assert_eq!((homework.lab.script().at, homework.lab.actions.len()), (2, 0));

@@ -44,7 +44,7 @@ impl Lab {
     }
 
     fn goal_text(&self) -> String {
-        self.script().current_goal_conditions()[0].describe_progress(self.model.first_group())
+        self.script().current_goal_conditions()[0].describe_progress(self.model.first_group().state())
     }
 
     fn is_done(&self) -> bool {
@@ -349,7 +349,8 @@ fn learners_sql_has_no_more_rights_than_an_untrusted_lesson_with_sql() {
         std::fs::write(file.path(), format!("title = \"T\"\nsummary = \"S\"\n{steps}")).unwrap();
         let mut lab = Lab::live(steps, true);
         let loaded = replab_scenario::load_with(file.path().to_str().unwrap(), Edition::default(), consent).unwrap();
-        lab.model.shared.script.as_mut().unwrap().limits_learner_sql = loaded.script.limits_learner_sql;
+        lab.model
+            .edit_lesson(|script| script.limits_learner_sql = loaded.script.limits_learner_sql);
         lab.asked("sql p SELECT 1");
         matches!(
             lab.answer(SqlResult::default()),

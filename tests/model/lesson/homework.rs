@@ -1,7 +1,8 @@
 //! Homework: what reports say about the learner, and the student's copy of a lesson.
 
+use replab_model::cluster::decisions::step_record::Solver;
 use replab_model::cluster::messages::Playback;
-use replab_model::lessons::script::{HandIn, Solver, Step};
+use replab_model::lessons::script::{HandIn, Step};
 use replab_report::{EXTENSIONS, Report};
 use replab_scenario::{Consent, Edition, SHIPPED, StudentCopy};
 
@@ -120,7 +121,7 @@ fn leaving_homework_does_not_lift_a_tasks_restriction() {
         name: "A".into(),
         fingerprint: String::new(),
     };
-    lab.model.shared.script.as_mut().unwrap().hand_in = Some(hand_in);
+    lab.model.edit_lesson(|script| script.hand_in = Some(hand_in));
     lab.keys(&[Playback::Answer(1), Playback::Next, Playback::Leave]);
     lab.msg(super::Msg::Command(
         "freeze s1".parse().unwrap(),

@@ -32,7 +32,7 @@ impl Class {
         let lessons = [("one".to_owned(), 5), ("two".to_owned(), 5)];
         let class = Schedule::for_lessons(&lessons, None).into_iter().next();
         let mut lab = Lab::live(steps, true);
-        lab.model.shared.script.as_mut().unwrap().has_presenter = true;
+        lab.model.edit_lesson(|script| script.has_presenter = true);
         Self {
             lab,
             view: View { class, ..view() },
@@ -44,10 +44,6 @@ impl Class {
             lab: Lab::live(steps, true),
             view: view(),
         }
-    }
-
-    pub fn script_mut(&mut self) -> &mut Script {
-        self.lab.model.shared.script.as_mut().unwrap()
     }
 
     pub fn screen(&mut self) -> String {
@@ -126,7 +122,7 @@ fn self_study_and_homework_need_their_answers_and_solutions() {
     for steps in [QUESTION, TASK] {
         let mut self_study = Class::self_study(steps);
         let mut homework = Class::self_study(steps);
-        homework.script_mut().is_student_copy = true;
+        homework.lab.model.edit_lesson(|script| script.is_student_copy = true);
 
         for learner in [&mut self_study, &mut homework] {
             learner.press(Key::PageDown);

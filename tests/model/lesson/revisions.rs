@@ -110,12 +110,9 @@ fn an_answer_moves_with_its_question_and_the_recording_replays() {
     };
     let bytes = encode(&header, &lab.text);
     let (index, replayed) = RecordingIndex::load(&bytes).unwrap();
-    assert_eq!(
-        (index.warning(), replayed.shared.script.as_ref()),
-        (None, Some(lab.script()))
-    );
+    assert_eq!((index.warning(), replayed.script()), (None, Some(lab.script())));
     let (_, published) = RecordingIndex::load(&rewrite::without_notes_and_drafts(&bytes)).unwrap();
-    assert_eq!(published.shared.script.unwrap().steps[0].note, None);
+    assert_eq!(published.script().cloned().unwrap().steps[0].note, None);
 
     lab.save(&[NEW, &ASK.replace("\"b\"", "\"c\""), TWO]);
     assert_eq!(lab.script().first_answer(1), None);
@@ -139,7 +136,7 @@ fn a_published_recording_has_no_drafts() {
     assert!(!format!("{entries:?}").contains("secret"));
 
     let (index, replayed) = RecordingIndex::load(&published).unwrap();
-    let script = replayed.shared.script.unwrap();
+    let script = replayed.script().cloned().unwrap();
     assert_eq!(index.warning(), None);
     assert_eq!((&script.steps, script.at), (&lab.script().steps, lab.script().at));
 }
@@ -147,9 +144,11 @@ fn a_published_recording_has_no_drafts() {
 #[test]
 fn homework_ignores_a_revision() {
     let mut lab = Lab::after_presses(&ORIGINAL, 0);
-    lab.model.shared.script.as_mut().unwrap().hand_in = Some(HandIn {
-        name: "Ada".into(),
-        fingerprint: String::new(),
+    lab.model.edit_lesson(|script| {
+        script.hand_in = Some(HandIn {
+            name: "Ada".into(),
+            fingerprint: String::new(),
+        })
     });
     lab.save(&[NEW]);
     assert_eq!(lab.script().steps.len(), ORIGINAL.len());

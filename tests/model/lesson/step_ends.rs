@@ -24,7 +24,7 @@ fn mistake(lab: &Lab) -> Option<MistakeKind> {
 #[test]
 fn turn_can_be_done_by_hand() {
     let mut lab = Lab::live(KILL_TURN, true);
-    let by_hand = lab.script().turn_by_hand(lab.model.first_group());
+    let by_hand = lab.script().turn_by_hand(lab.model.first_group().state());
     assert!(by_hand.is_some());
 
     lab.wait_ms(50);
@@ -120,10 +120,12 @@ fn goal_ignores_a_reading_from_before_a_promotion() {
 fn drill_waits_for_its_fault_to_show() {
     const STEPS: &str = r#"step = [{ pause = "1s" }, { task = "T", goal = "state(s1) = running" }]"#;
     let mut lab = Lab::live(STEPS, true);
-    lab.model.shared.script.as_mut().unwrap().drill = Some(Drill {
-        seed: 1,
-        variants: vec!["frozen".to_owned()],
-        shown_order: Vec::new(),
+    lab.model.edit_lesson(|script| {
+        script.drill = Some(Drill {
+            seed: 1,
+            variants: vec!["frozen".to_owned()],
+            shown_order: Vec::new(),
+        })
     });
     lab.wait(2_000);
     assert_eq!(lab.script().at, 1);

@@ -134,10 +134,7 @@ fn a_replay_matches_commands_that_name_the_home_directory() {
     let stored: Vec<Entry> = entries(&[header, member].concat()).collect();
 
     assert!(!format!("{stored:?}").contains("ada/private"));
-    let replayed = outcomes(stored).1.shared;
-    assert_eq!((replayed.drifted_at, replayed.ops.len()), (None, 1));
-    assert_eq!(
-        replayed.script.unwrap().results,
-        lab.model.shared.script.unwrap().results
-    );
+    let replayed = outcomes(stored).1;
+    assert_eq!((replayed.shared.drifted_at, replayed.shared.ops.len()), (None, 1));
+    assert_eq!(replayed.script().unwrap().results, lab.model.script().unwrap().results);
 }

@@ -6,10 +6,10 @@ use replab_model::cluster::archive::archiver::{ArchiverSample, CommandKind};
 use replab_model::cluster::archive::listing::{StoreListing, StoredBackup};
 use replab_model::cluster::archive::segment::{SEGMENT_BYTES as MB, Segment};
 use replab_model::cluster::command::ArchiveAction;
+use replab_model::cluster::incident::lanes::LaneState;
 use replab_model::cluster::journal::Tone;
 use replab_model::cluster::nodes::setup::{Peer, Setup, Source};
 use replab_model::cluster::symptom::Symptom;
-use replab_model::diagnosis::incident::lanes::LaneState;
 use replab_model::lessons::condition::Condition;
 use replab_pg::archive::{archive_command, command_kind};
 
@@ -99,7 +99,7 @@ impl Lab {
         let (holds, value) = condition
             .parse::<Condition>()
             .unwrap()
-            .holds_with_value(self.model.first_group());
+            .holds_with_value(self.model.first_group().state());
         assert!(holds, "{condition}, but it is {value:?}");
     }
 

@@ -300,7 +300,7 @@ fn task_hides_causes_until_why_is_asked_and_that_counts_as_one_hint() {
         let lesson = format!("[[step]]\ntask = \"Repair s1\"\ngoal = [\"acked >= 9\"]\n{field}");
         let mut script = crate::support::lesson_lab::Lab::live(&lesson, true).script().clone();
         script.learner.attempt = None;
-        lab.model.shared.script = Some(script);
+        lab.model.set_lesson(Some(script));
 
         lab.refuse_s1(NO_ENTRY, 3_000);
         assert_eq!(lab.has(finding("s1", Symptom::NotConnected), Tone::Warn), hints == 0);
@@ -309,7 +309,7 @@ fn task_hides_causes_until_why_is_asked_and_that_counts_as_one_hint() {
         lab.command("why s1");
         lab.command("why");
         assert!(lab.mentions("pg_hba.conf"));
-        let script = lab.model.shared.script.as_ref().unwrap();
+        let script = lab.model.script().unwrap();
         let recorded: usize = script.learner.steps.values().map(|record| record.hints).sum();
         assert_eq!((script.hints_taken, recorded), (hints, hints));
     }

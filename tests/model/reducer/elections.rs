@@ -277,7 +277,7 @@ fn an_election_with_too_few_answers_waits_and_says_for_whom() {
     );
     assert!(lab.has(EntryKind::ElectionWaits, Tone::Warn));
     let waiting: replab_model::lessons::condition::Condition = "handover = waiting".parse().unwrap();
-    assert!(waiting.holds_with_value(lab.model.first_group()).0);
+    assert!(waiting.holds_with_value(lab.model.first_group().state()).0);
     lab.command("auto-failover off");
     lab.done(id, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));
     assert!(lab.has(failure_of("failover"), Tone::Bad) && lab.model.shared.ops.is_empty());

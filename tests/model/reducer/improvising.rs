@@ -183,7 +183,7 @@ fn promotion_after_a_rule_change_warns_before_and_after() {
     let risk = lab.model.first_group().takeover_risk().unwrap();
     let model = lab.model.first_group();
     let promote = "promote s1".parse().unwrap();
-    assert!(confirmation_warning(model, &promote).contains(&risk));
+    assert!(confirmation_warning(model.state(), &promote).contains(&risk));
 
     taken_over(&mut lab, "s1");
     assert!(lab.mentions_in(&result_of("promote s1"), &risk));

@@ -176,7 +176,10 @@ fn split_brain_is_flagged_with_the_cost_of_each_choice() {
     assert!(lab.has(result_of("verify"), Tone::Warn));
     for condition in ["only_on(p) = 5", "lost_if_it_loses(s1) = 5", "lost = 5"] {
         let condition: replab_model::lessons::condition::Condition = condition.parse().unwrap();
-        assert!(condition.holds_with_value(lab.model.first_group()).0, "{condition}");
+        assert!(
+            condition.holds_with_value(lab.model.first_group().state()).0,
+            "{condition}"
+        );
     }
     assert_snapshot!(journals());
 }

@@ -56,7 +56,7 @@ fn endangered_slots_are_reported_once() {
     let condition = |text: &str, lab: &Lab| {
         text.parse::<replab_model::lessons::condition::Condition>()
             .unwrap()
-            .holds_with_value(lab.model.first_group())
+            .holds_with_value(lab.model.first_group().state())
             .0
     };
     assert!(condition("slot_status(s1) = unreserved", &lab) && condition("slot_kept(s1) > 4kB", &lab));

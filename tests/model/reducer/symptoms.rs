@@ -109,7 +109,9 @@ fn warning_is_shown_everywhere_and_leaves_the_lab_healthy() {
 fn task_hides_warnings_from_the_header_and_the_report() {
     let mut lab = lab_with_unused_slot();
     let lesson = "[[step]]\ntask = \"Free the disk\"\ngoal = [\"acked >= 9\"]";
-    lab.model.shared.script = Some(crate::support::lesson_lab::Lab::live(lesson, true).script().clone());
+    lab.model.set_lesson(Some(
+        crate::support::lesson_lab::Lab::live(lesson, true).script().clone(),
+    ));
     assert!(lab.badges().is_empty() && Report::from_lab(&lab.model).status.is_empty());
 }
 

@@ -33,9 +33,9 @@ impl User {
     fn of(lesson: Option<&str>, size: (u16, u16)) -> Self {
         let lesson = lesson.map(|steps| format!("title = 'T'\nsummary = 'S'\n{steps}"));
         let mut lab = Lab::opened(2, lesson.as_deref(), 0);
-        if let Some(script) = &mut lab.model.shared.script {
+        lab.model.edit_lesson(|script| {
             script.interactive = true;
-        }
+        });
         lab.finish_startup();
         lab.observe("p", primary_with_rule("s1"));
         lab.observe("s1", standby(100));
@@ -281,7 +281,7 @@ fn a_statement_completes_a_turn_and_another_one_is_a_detour() {
             .msg(Msg::Psql(71, PsqlEvent::Ended(Ok(result), Execution::default())));
         user.lab.observe("p", primary_with_rule("s1"));
         user.lab.settle();
-        let script = user.lab.model.shared.script.as_ref().unwrap();
+        let script = user.lab.model.script().unwrap();
         assert_eq!((script.detour.len(), script.at), (detours, 2), "{typed}");
     }
 }

@@ -50,9 +50,10 @@ fn at_step(lesson: &str, is_wanted: impl Fn(&Step) -> bool) -> Lab {
     let script = replab_scenario::load(lesson).unwrap().script;
     let at = script.steps.iter().position(is_wanted).unwrap();
     let mut lab = models::loaded();
-    lab.shared.script = reads(&script, at).shared.script;
+    lab.set_lesson(reads(&script, at).script().cloned());
     if script.steps[at].by_learner {
-        lab.shared.script.as_mut().unwrap().progress = StepProgress::AwaitingLearner(lab.shared.now);
+        let now = lab.shared.now;
+        lab.edit_lesson(|script| script.progress = StepProgress::AwaitingLearner(now));
     }
     lab
 }
@@ -126,12 +127,12 @@ fn a_key_needs_a_confirmation_unless_the_step_asks_for_it() {
 
 #[test]
 fn a_key_that_the_feedback_suggests_needs_no_confirmation() {
-    let script = at_step("01", |step| step.kind_name() == "task").shared.script;
+    let script = at_step("01", |step| step.kind_name() == "task").script().cloned();
     let mut lab = models::frozen();
-    lab.shared.script = script;
+    lab.set_lesson(script);
     assert_eq!(press(&mut view(), &lab, Key::Char('B')), []);
 
-    lab.shared.script.as_mut().unwrap().goal.feedback = Some("`B` heals everything".to_owned());
+    lab.edit_lesson(|script| script.goal.feedback = Some("`B` heals everything".to_owned()));
     let healed = Intent::Command("heal".parse().unwrap());
     assert_eq!(press(&mut view(), &lab, Key::Char('B')), [healed]);
 }
@@ -217,7 +218,8 @@ fn a_turn_for_the_shell_says_how_to_leave_psql() {
     let script = replab_scenario::load("02").unwrap().script;
     let first_turn = script.steps.iter().position(|step| step.by_learner).unwrap();
     let mut lab = reads(&script, first_turn);
-    lab.shared.script.as_mut().unwrap().progress = StepProgress::AwaitingLearner(lab.shared.now);
+    let now = lab.shared.now;
+    lab.edit_lesson(|script| script.progress = StepProgress::AwaitingLearner(now));
 
     let wrapped_line = format!("lab=# echo {}", "x".repeat(80));
     for (output, is_in_psql) in [

@@ -28,13 +28,14 @@ use crate::support::models::name;
 fn the_list_of_steps_spoils_nothing() {
     let at = |model: &Lab| picture(model, &with(ContentsWindow { selected: None }), (160, 45));
     let mut model = crate::support::models::lesson();
-    model.shared.script.as_mut().unwrap().steps[2].name = "nothing returns any more".into();
+    model.edit_lesson(|script| script.steps[2].name = "nothing returns any more".into());
     let begun = at(&model);
     assert!(begun.contains("Last."), "{begun}");
     assert!(begun.contains("nothing returns any more"), "{begun}");
-    let script = model.shared.script.as_mut().unwrap();
-    (script.at, script.progress) = (0, replab_model::lessons::script::StepProgress::NotStarted);
-    script.results.clear();
+    model.edit_lesson(|script| {
+        (script.at, script.progress) = (0, replab_model::lessons::script::StepProgress::NotStarted);
+        script.results.clear();
+    });
     let fresh = at(&model);
     assert!(!fresh.contains("nothing returns any more"), "{fresh}");
     let asks = at(&crate::support::models::lesson_asks());

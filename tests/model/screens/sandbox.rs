@@ -175,9 +175,8 @@ fn a_cut_is_healed_before_a_rejoin() {
     let mut lab = models::promoted();
     let cut: Command = "cut p s1".parse().unwrap();
     let (kind, which) = cut.link_fault().unwrap();
-    lab.shared
-        .links
-        .inject(which.directed_pairs(lab.groups[0].node_names()), kind);
+    let pairs = which.directed_pairs(lab.groups[0].node_names());
+    lab.shared.links.inject(pairs, kind);
     let line = suggestions(&lab, &view(), (160, 45));
     assert!(line.starts_with("B heal all") && !line.contains("rejoin"), "{line}");
 }
@@ -185,7 +184,7 @@ fn a_cut_is_healed_before_a_rejoin() {
 #[test]
 fn a_lesson_gets_no_advice() {
     let mut lab = models::killed();
-    lab.shared.script = models::lesson().shared.script;
+    lab.set_lesson(models::lesson().script().cloned());
     for size in SIZES {
         let drawn = picture(&lab, &view(), size);
         assert!(
@@ -304,8 +303,8 @@ fn the_heartbeat_alone_is_no_lag() {
     let behind = |bytes, change: fn(&mut Lab)| {
         let mut lab = models::live(2, "");
         sample_of(&mut lab, 0).senders[0] = models::sender("s1", "async", [bytes; 4]);
-        lab.shared.script = models::lesson().shared.script;
-        lab.shared.script.as_mut().unwrap().steps[3].show = vec!["replay_lag(s1)".parse().unwrap()];
+        lab.set_lesson(models::lesson().script().cloned());
+        lab.edit_lesson(|script| script.steps[3].show = vec!["replay_lag(s1)".parse().unwrap()]);
         change(&mut lab);
         assert_eq!(lab.first_group().replication_status()[0].behind, Some(bytes));
         SIZES.map(|size| picture(&lab, &view(), size).contains(&format!("{bytes} B")))
@@ -379,7 +378,7 @@ fn zoom_shows_what_the_lesson_marks_and_space_returns_to_the_text() {
         size: (160, 45),
         ..view()
     };
-    lab.shared.script.as_mut().unwrap().steps[3].highlights = vec![HighlightTarget::Part(ScreenPart::Replication)];
+    lab.edit_lesson(|script| script.steps[3].highlights = vec![HighlightTarget::Part(ScreenPart::Replication)]);
     press(&mut view, &lab, Key::Char('+'));
     assert_shows(&lab, &view, &["▸Replication", "Esc back to the lesson"]);
     assert_eq!(press(&mut view, &lab, Key::Char(' ')), []);
@@ -397,8 +396,9 @@ fn refusal_to_continue_goes_with_its_reason() {
     press(&mut view, &lab, Key::Char(' '));
     view.sync_with_lesson(&lab);
     assert!(view.toast.is_some());
-    let script = lab.shared.script.as_mut().unwrap();
-    (script.at, script.progress) = (5, StepProgress::Reading(models::at(192.0)));
+    lab.edit_lesson(|script| {
+        (script.at, script.progress) = (5, StepProgress::Reading(models::at(192.0)));
+    });
     view.sync_with_lesson(&lab);
     assert_eq!(view.toast, None);
 }

@@ -49,7 +49,7 @@ fn shell_prompt_is_visible_at_every_size() {
             view.leave_terminal();
             let drawn = picture(&lab, &view, size);
             // A lesson's text comes first once the shell no longer has the keys.
-            let is_shown = drawn.contains("s1$") || lab.shared.script.is_some();
+            let is_shown = drawn.contains("s1$") || lab.script().is_some();
             assert!(is_shown && !drawn.contains("lab keys"), "{drawn}");
         }
     }

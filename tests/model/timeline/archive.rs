@@ -3,14 +3,14 @@
 use insta::assert_snapshot;
 use replab_model::cluster::archive::listing::{StoreListing, StoredBackup};
 use replab_model::cluster::archive::segment::Segment;
+use replab_model::cluster::incident::archive::ArchiveLanes;
+use replab_model::cluster::incident::lanes::LaneState;
 use replab_model::cluster::messages::{Msg, OpOutput};
 use replab_model::cluster::nodes::recovery::RecoveryTarget;
 use replab_model::cluster::nodes::sample::{Observation, Role, Sample};
 use replab_model::cluster::nodes::setup::{DataCopy, Setup};
 use replab_model::cluster::restore::{BackupContents, CopyReading, RestoreOutput};
 use replab_model::cluster::work::ledger::WriteIds;
-use replab_model::diagnosis::incident::archive::ArchiveLanes;
-use replab_model::diagnosis::incident::lanes::LaneState;
 use replab_model::{Lab, Lsn};
 use replab_report::{Report, ReportFormat};
 use replab_ui::view::Panel;
@@ -138,7 +138,7 @@ impl Archived {
     fn states(&self, lane: &str, columns: usize) -> Vec<LaneState> {
         let model = self.model().first_group();
         let log = &self.model().groups[0].incidents;
-        let lanes = ArchiveLanes::new(model, log);
+        let lanes = ArchiveLanes::new(model.state(), log);
         let diagram = log.diagram_with_archive(&lanes, log.incidents.last(), None, columns, 9);
         let row = diagram.rows.iter().find(|row| row.owner.name() == lane).unwrap();
         row.bars.iter().map(|bar| bar.span.state).collect()
@@ -245,7 +245,7 @@ fn fresh_incident_keeps_the_axis_long_after_a_backup() {
 fn lab_without_an_archive_has_no_such_lanes() {
     let lab = failover(2, false).lab.model;
     assert_eq!(
-        ArchiveLanes::new(lab.first_group(), &lab.groups[0].incidents),
+        ArchiveLanes::new(lab.first_group().state(), &lab.groups[0].incidents),
         ArchiveLanes::default()
     );
     let json = Report::from_lab(&lab).json();

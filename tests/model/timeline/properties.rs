@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use fastrand::Rng;
 use replab_model::Stamp;
+use replab_model::cluster::incident::acks::{AckLog, MAX_BATCHES};
+use replab_model::cluster::incident::diagram::Diagram;
+use replab_model::cluster::incident::lanes::{LaneState, MAX_SPANS};
 use replab_model::cluster::nodes::sample::NodeState;
 use replab_model::cluster::work::ledger::{IdRange, WriteIds};
-use replab_model::diagnosis::incident::acks::{AckLog, MAX_BATCHES};
-use replab_model::diagnosis::incident::diagram::Diagram;
-use replab_model::diagnosis::incident::lanes::{LaneState, MAX_SPANS};
 use replab_model::vocabulary::time_axis::TimeAxis;
 use replab_ui::Panel;
 

@@ -398,7 +398,7 @@ fn the_gradebook_has_canvas_ids_and_no_zero_without_a_due_date() {
 fn the_notes_keep_a_copys_answers_from_its_student() {
     for (text, has_answer) in [(LESSON.to_owned(), true), (copy_of(LESSON).text, false)] {
         let lab = Lab::of_file(&text, true);
-        let notes = replab_ui::class::notes::Notes::for_running_lesson(&lab.model.shared).unwrap();
+        let notes = replab_ui::class::notes::Notes::for_running_lesson(&lab.model).unwrap();
         assert_eq!(notes.current_step.contains("that"), has_answer);
         assert_eq!(notes.next.is_some(), has_answer);
     }

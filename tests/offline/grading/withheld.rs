@@ -2,12 +2,11 @@
 
 use replab_model::Stamp;
 use replab_model::cluster::decisions::Decision;
-use replab_model::lessons::script::Solver;
+use replab_model::cluster::decisions::step_record::Solver;
 use replab_recording::read_header;
 
 use super::*;
-use crate::support::recordings;
-use crate::support::recordings::messages;
+use crate::support::recordings::{self, messages};
 
 const ARCHIVE: &[u8] = b"\x1f\x8b\x08 a tar file";
 const DUE_ON_DAY_10: &str =

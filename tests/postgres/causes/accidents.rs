@@ -1,6 +1,6 @@
 //! Accidents from public reports: what the lab says about them, and that its own commands do no harm afterwards.
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::archive::archiver::ArchiverState;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
@@ -70,13 +70,13 @@ fn fill_from_backup(settings: &[&str]) -> String {
 
 async fn until_more_writes(harness: &mut Harness) {
     let acked = harness.model().ledger.counts().acked;
-    let has_more = |model: Model| model.ledger.counts().acked > acked + 10;
+    let has_more = |model: LabModel| model.ledger.counts().acked > acked + 10;
     harness.until_true("more writes", has_more).await;
 }
 
 /// Checks with plain SQL that the clients write to p, and not to `other`.
 async fn assert_clients_stay_on_p(harness: &mut Harness, other: &str) {
-    let has_seen = |model: Model| model.node(&name(other)).unwrap().role() == Some(Role::Primary);
+    let has_seen = |model: LabModel| model.node(&name(other)).unwrap().role() == Some(Role::Primary);
     harness.until_true("its promotion", has_seen).await;
     until_more_writes(harness).await;
 
@@ -265,7 +265,7 @@ async fn archiver_that_stores_nothing_is_reported(mut harness: Harness) {
     harness.until_entry(finding("p", Symptom::NotStored), Tone::Warn).await;
 
     run(&mut harness, &[&set_command("cp %p $ARCHIVE/%f"), switch]).await;
-    let is_over = |model: Model| model.findings().iter().all(|found| found.symptom != Symptom::NotStored);
+    let is_over = |model: LabModel| model.findings().iter().all(|found| found.symptom != Symptom::NotStored);
     harness.until_true("the warning to end", is_over).await;
     harness.close().await;
 }
@@ -417,7 +417,7 @@ async fn rewind_to_an_older_timeline_leaves_no_trace_of_the_newer(mut harness: H
 
     // Without a WAL receiver, the lab goes by the files.
     harness.command("stop p").await;
-    let timeline_without_receiver = |model: Model| {
+    let timeline_without_receiver = |model: LabModel| {
         let sample = model.node(&name("s1"))?.sample.as_ref()?;
         sample.receiver.is_none().then_some(sample.timeline)
     };
@@ -563,7 +563,7 @@ async fn archiver_that_has_ended_is_broken_before_it_counts_as_stalled(mut harne
         "sql p CREATE TABLE public.t (); SELECT pg_switch_wal()",
     ];
     run(&mut harness, &commands).await;
-    let has_problem = |model: Model| {
+    let has_problem = |model: LabModel| {
         model
             .problems()
             .iter()
@@ -571,7 +571,7 @@ async fn archiver_that_has_ended_is_broken_before_it_counts_as_stalled(mut harne
     };
     harness.until_true("the problem", has_problem).await;
 
-    let is_stalled = |model: Model| model.node(&name("p")).unwrap().archiver_state() == Some(ArchiverState::Stalled);
+    let is_stalled = |model: LabModel| model.node(&name("p")).unwrap().archiver_state() == Some(ArchiverState::Stalled);
     harness.until_true("a stalled archiver", is_stalled).await;
     harness.command("heal").await;
     harness.assert_entry(result_of("heal"), Tone::Warn);

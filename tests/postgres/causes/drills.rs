@@ -4,7 +4,7 @@ use replab_model::cluster::command::ShellLine;
 use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::diagnosis::status::NodeStatus;
 use replab_model::lessons::script::{Script, Step as LessonStep, StepKind};
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 use replab_report::learner::LearnerReport;
 
 use super::screen;
@@ -62,7 +62,7 @@ pub(super) fn setup_of(drill: &str) -> Vec<Step> {
 /// The only suspicious evidence is the fault's own: no configuration file is pending, and each error in a log is about
 /// the deciding fact.
 async fn assert_no_false_lead(harness: &mut Harness, fact: &str) {
-    let is_read = |model: Model| {
+    let is_read = |model: LabModel| {
         let readings = &script(model).goal.config_readings;
         !readings.is_empty()
             && readings
@@ -100,9 +100,9 @@ async fn play(mut harness: Harness, (drill, variant): (&str, &str), (node, fact)
         panic!("the evidence follows the answer")
     };
     harness.listen();
-    harness.session.lab.shared.script = Some(played);
+    harness.session.lab.set_lesson(Some(played));
     harness.until_true("the task", |model| script(model).at >= goal).await;
-    let is_read = |model: Model| {
+    let is_read = |model: LabModel| {
         let readings = &script(model).goal.readings;
         readings.iter().all(|reading| reading.answer.is_some())
     };
@@ -219,7 +219,7 @@ async fn drill_without_a_test_still_counts_the_writes(mut harness: Harness) {
     let goal = played.goal_step_of_task(0);
     played.steps[goal].experiments.clear();
     played.interactive = true;
-    harness.session.lab.shared.script = Some(played);
+    harness.session.lab.set_lesson(Some(played));
     harness
         .until_true("the task", |model| script(model).has_open_task())
         .await;

@@ -4,7 +4,7 @@ use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 
 use super::contents::{assert_identical, differences};
 use super::known_errors::WRITE_WAL;
@@ -67,7 +67,7 @@ async fn new_primary_that_does_not_archive_is_reported(mut harness: Harness) {
 
     harness.command("switchover s1").await;
     harness.assert_entry(EntryKind::RiskyRoleChange, Tone::Warn);
-    let has_ended = |model: Model| {
+    let has_ended = |model: LabModel| {
         model
             .findings()
             .iter()
@@ -270,7 +270,7 @@ async fn lock_advice_names_the_table_of_the_process_that_it_names(mut harness: H
     let holder = harness
         .psql("p", "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
         .await;
-    let of_holder = |model: Model| {
+    let of_holder = |model: LabModel| {
         model.findings().into_iter().find_map(|found| match found.cause {
             replab_model::diagnosis::findings::Cause::Lock(lock) if lock.pid.to_string() == holder => {
                 Some(lock.clone())

@@ -7,7 +7,7 @@ use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
 use replab_model::cluster::symptom::Symptom;
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 
 use super::steps::{check, play, reload, run};
 use super::{until_cause, until_healthy};
@@ -26,7 +26,7 @@ const SAMPLER: &str =
     "SELECT pid FROM pg_stat_activity WHERE application_name = 'replab control' ORDER BY backend_start LIMIT 1";
 
 /// Runs the lab for this long, and asserts something all the while.
-async fn assert_throughout(harness: &mut Harness, ms: u64, holds: impl Fn(Model) -> bool) {
+async fn assert_throughout(harness: &mut Harness, ms: u64, holds: impl Fn(LabModel) -> bool) {
     let end = harness.model().shared.now.plus_ms(ms);
     harness
         .until_true("the end", |model| !holds(model) || model.shared.now >= end)
@@ -94,7 +94,7 @@ async fn stop_sampler(harness: &mut Harness, node: &str) {
 async fn hung_connection_is_replaced(mut harness: Harness) {
     stop_sampler(&mut harness, "s1").await;
     let stopped_at = harness.session.now();
-    let is_sampled = |model: Model| model.node(&name("s1")).unwrap().sample_started_at() > Some(stopped_at);
+    let is_sampled = |model: LabModel| model.node(&name("s1")).unwrap().sample_started_at() > Some(stopped_at);
     harness.until_true("a new sample", is_sampled).await;
     harness.close().await;
 }

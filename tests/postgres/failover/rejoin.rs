@@ -1,6 +1,6 @@
 //! How an old primary rejoins.
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::CommandOrigin;
 use replab_model::cluster::failover::lineage::RejoinedBy;
 use replab_model::cluster::journal::{EntryKind, Tone};
@@ -42,7 +42,7 @@ async fn rejoin_reports_first(harness: &mut Harness, only: u64) {
         .session
         .submit("rejoin p".parse().unwrap(), CommandOrigin::User)
         .unwrap();
-    let phase = |m: Model| m.node(&name("p")).unwrap().phase.clone();
+    let phase = |m: LabModel| m.node(&name("p")).unwrap().phase.clone();
     let phase = harness
         .until("the finding", |m| {
             (m.count(&EntryKind::StrandedRows) > earlier).then(|| phase(m))
@@ -130,7 +130,7 @@ async fn node_is_rebuilt_when_rewind_fails(mut harness: Harness) {
 
     // Whatever state is left, it must not start as a second primary.
     harness.session.context.runtime.start(&name("p")).await.unwrap();
-    let log = |m: Model| {
+    let log = |m: LabModel| {
         m.node(&name("p"))
             .unwrap()
             .logs

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::CommandOrigin;
 use replab_model::cluster::failover::lineage::RejoinedBy;
 use replab_model::cluster::journal::{EntryKind, Tone};
@@ -108,7 +108,7 @@ async fn node_killed_during_counting_keeps_its_rows() {
         .session
         .submit("rejoin p".parse().unwrap(), CommandOrigin::User)
         .unwrap();
-    let pid = |m: Model| {
+    let pid = |m: LabModel| {
         let reported = fs::read_to_string(&lock).ok().filter(|reported| *reported != first)?;
         let listens = reported.lines().nth(5).is_some_and(|at| !at.is_empty());
         let counts = m.node(&name("p"))?.phase.as_ref()?.starts_with("counting");

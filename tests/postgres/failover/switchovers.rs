@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::{Command, CommandOrigin};
 use replab_model::cluster::failover::lineage::RejoinedBy;
 use replab_model::cluster::journal::{EntryKind, Tone};
@@ -83,7 +83,7 @@ async fn falls_behind(harness: &mut Harness, rate: &str) {
     let switchover: Command = "switchover s1".parse().unwrap();
     harness
         .until_true("s1 to be one to switch over to", |m| {
-            check_admission(m, &switchover).is_ok()
+            check_admission(m.state(), &switchover).is_ok()
         })
         .await;
     let received = harness.psql("s1", "SELECT pg_last_wal_receive_lsn()").await;
@@ -119,7 +119,7 @@ async fn lossy_switchover_is_aborted(mut harness: Harness) {
         .session
         .submit("switchover s1".parse().unwrap(), CommandOrigin::User)
         .unwrap();
-    let stops = |m: Model| m.node(&name("p")).unwrap().phase.as_deref() == Some("stopping");
+    let stops = |m: LabModel| m.node(&name("p")).unwrap().phase.as_deref() == Some("stopping");
     harness.until_true("p to be stopping", stops).await;
     harness.command("refuse s1 -> p").await;
     harness

@@ -21,7 +21,7 @@ async fn out_of_memory_query_is_reported() {
 
     assert!(harness.try_psql("p", LARGE).await.is_err(), "512 MB are too few for it");
     let is_reported =
-        |m: replab_model::Model| m.has(EntryKind::OutOfMemory(name("p")), Tone::Bad) && m.mentions("512 MB");
+        |m: replab_model::LabModel| m.has(EntryKind::OutOfMemory(name("p")), Tone::Bad) && m.mentions("512 MB");
     harness.until_true("the cause", is_reported).await;
     harness.until_psql("p", "SELECT 1", "1").await;
     harness.close().await;

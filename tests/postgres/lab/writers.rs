@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use replab_model::{ExactStep, Model, Stamp};
+use replab_model::{ExactStep, LabModel, Stamp};
 
 use super::{ROWS, acked, no_commit_waits, quiesce, steady};
 use crate::support::harness::{DEADLINE, Harness, name};
@@ -93,7 +93,7 @@ async fn sample_during_steady_writes(harness: &mut Harness) -> Vec<(Option<Stamp
             .psql("p", "TRUNCATE others; INSERT INTO others VALUES (0, '')")
             .await;
         let mut samples: Vec<(Option<Stamp>, bool, bool)> = Vec::new();
-        let on_sample = |m: Model| {
+        let on_sample = |m: LabModel| {
             let seen = m.node(&name("p")).unwrap().sampled_at;
             if samples.last().is_none_or(|(last, ..)| *last != seen) {
                 let s1 = m.standby_status(m.node(&name("s1")).unwrap());
@@ -112,7 +112,7 @@ async fn sample_during_steady_writes(harness: &mut Harness) -> Vec<(Option<Stamp
 
 /// The lab's writer is paused while psql writes: a caught-up standby is idle only afterwards.
 async fn idle_means_no_writes(harness: &mut Harness) {
-    let s1 = |m: Model| m.standby_status(m.node(&name("s1")).unwrap());
+    let s1 = |m: LabModel| m.standby_status(m.node(&name("s1")).unwrap());
     harness.until_true("s1 to be idle", |m| s1(m).idle).await;
     let table = "CREATE TABLE others (turn int, payload text, at timestamptz DEFAULT clock_timestamp())";
     harness.psql("p", table).await;
@@ -180,7 +180,7 @@ async fn shown_steps_match_executed_sql(harness: &mut Harness) {
         for (node, text) in sql {
             if text.starts_with("ALTER SYSTEM") {
                 let ran = format!("statement: {text}");
-                let logged = |m: Model| m.node(&name(node)).unwrap().logs.iter().any(|l| l.line.text == ran);
+                let logged = |m: LabModel| m.node(&name(node)).unwrap().logs.iter().any(|l| l.line.text == ran);
                 harness.until_true(&ran, logged).await;
             }
             harness.psql(node, text).await;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bollard::query_parameters::KillContainerOptionsBuilder;
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
@@ -155,7 +155,7 @@ async fn frozen_upstream_is_not_a_firewall() {
     };
 
     harness.command("set wal_receiver_timeout 2s").await;
-    let given_up = |m: Model| {
+    let given_up = |m: LabModel| {
         let node = m.node(&name("s1"));
         node.is_some_and(|n| {
             n.logs

@@ -1,7 +1,7 @@
 //! `ddl`, `diff`, `resolve` and `conflict-policy` in the cases where they once reported success on servers that
 //! differed.
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::symptom::Symptom;
 
 use super::servers::{LARGE_VALUE, Servers};
@@ -369,7 +369,7 @@ async fn difference_stays_until_its_table_compares_clean_or_is_dropped() {
     let Some(mut servers) = Servers::start(18).await else {
         return;
     };
-    let differ = |model: Model| {
+    let differ = |model: LabModel| {
         model
             .problems()
             .iter()

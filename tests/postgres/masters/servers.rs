@@ -68,7 +68,7 @@ impl Servers {
     /// Runs a command, and returns the journal since then, or its error. The harness would take a refusal at admission
     /// for a success.
     pub async fn run(&mut self, command: &str) -> Result<String, String> {
-        let is_healthy = |m: replab_model::Model| m.shared.subscription_status.iter().all(|s| s.state.is_healthy());
+        let is_healthy = |m: replab_model::LabModel| m.shared.subscription_status.iter().all(|s| s.state.is_healthy());
         self.lab.until_true("both subscriptions", is_healthy).await;
         let id = replab_model::OpId(self.lab.model().shared.next_op);
         let since = self.lab.model().shared.now;

@@ -18,7 +18,7 @@ use replab_model::cluster::symptom;
 use replab_model::cluster::work::ledger::{WriteIds, ids_union};
 use replab_model::lessons::condition::Condition;
 use replab_model::vocabulary::terms::SyncState;
-use replab_model::{Model, Stamp};
+use replab_model::{LabModel, Stamp};
 
 use super::faults::{Entry, HEAL, Indication, Injection, MatrixFault, Mode, Symptom};
 
@@ -138,7 +138,7 @@ impl CellRun {
         self.inject(&mut harness).await;
         let symptom = self.watch(&mut harness).await;
 
-        let is_reported = |m: Model| {
+        let is_reported = |m: LabModel| {
             let entries = entries_since(m, began);
             self.row
                 .reports
@@ -167,7 +167,7 @@ impl CellRun {
             mode.name
         );
         self.assert_messages(&cell, mode);
-        let is_logged = |group: Model| group.fault_log.iter().any(|span| span.from >= began);
+        let is_logged = |group: LabModel| group.fault_log.iter().any(|span| span.from >= began);
         assert!(
             harness.session.lab.iter().any(is_logged),
             "no fault for the report\n{}",
@@ -241,7 +241,7 @@ impl CellRun {
 
     async fn until_healthy(&self, harness: &mut Harness, counts: bool) {
         if self.mode.has_masters() {
-            let all_streaming = |m: Model| {
+            let all_streaming = |m: LabModel| {
                 m.shared.subscription_status.len() == 6
                     && m.shared.subscription_status.iter().all(|flow| flow.state.is_healthy())
             };
@@ -279,7 +279,7 @@ impl CellRun {
                     .await;
             }
             Injection::Slot => {
-                let on_sample = |m: Model| self.client.borrow_mut().observe(m);
+                let on_sample = |m: LabModel| self.client.borrow_mut().observe(m);
                 drop(
                     harness
                         .psql_while(self.nodes()[0], "CHECKPOINT", on_sample)
@@ -293,12 +293,12 @@ impl CellRun {
             Indication::Holds(text) => Some(text.parse().unwrap()),
             _ => None,
         };
-        let is_shown = |m: Model| match (&self.row.shown, &condition) {
+        let is_shown = |m: LabModel| match (&self.row.shown, &condition) {
             (Indication::Logged(wanted), _) => m.shared.journal.entries().any(|entry| wanted.matches(entry)),
             (Indication::Engine, _) => m.shared.engine_down.is_some(),
-            (Indication::Holds(_), condition) => condition.as_ref().is_some_and(|c| c.holds_with_value(m).0),
+            (Indication::Holds(_), condition) => condition.as_ref().is_some_and(|c| c.holds_with_value(m.state()).0),
         };
-        let on_sample = |m: Model| {
+        let on_sample = |m: LabModel| {
             self.client.borrow_mut().observe(m);
             is_shown(m)
         };
@@ -310,7 +310,7 @@ impl CellRun {
 
     /// Observes the clients for a while.
     async fn watch(&self, harness: &mut Harness) -> Symptom {
-        let on_sample = |m: Model| self.client.borrow_mut().observe(m);
+        let on_sample = |m: LabModel| self.client.borrow_mut().observe(m);
         harness.during(tokio::time::sleep(WINDOW), on_sample).await;
 
         // A busy machine delays acknowledgements, so the test waits for those that it expects.
@@ -318,7 +318,7 @@ impl CellRun {
         if matches!(self.row.symptom(self.mode), Symptom::Waits | Symptom::Ends) {
             harness.during(tokio::time::sleep(BLOCKED_WINDOW), on_sample).await;
         } else {
-            let is_served = |m: Model| {
+            let is_served = |m: LabModel| {
                 on_sample(m);
                 m.ledger.counts().acked > acked_before + WRITES_DURING_FAULT
             };
@@ -489,7 +489,7 @@ fn flat(ids: &WriteIds) -> Vec<(u32, u64)> {
 
 /// Every standby streams from the primary (and counts, where a rule is to be in force), and the primary answers.
 async fn all_stream(harness: &mut Harness, counts: bool) {
-    let streams = move |m: Model| {
+    let streams = move |m: LabModel| {
         let primary = m.primary.clone();
         let standbys = m.replication_status();
         let one = |r: &replab_model::cluster::replication::status::StandbyStatus| {
@@ -500,14 +500,14 @@ async fn all_stream(harness: &mut Harness, counts: bool) {
         standbys.len() == 2 && standbys.iter().all(one)
     };
     harness.until_true("both standbys to stream", streams).await;
-    let is_primary = |m: Model| {
+    let is_primary = |m: LabModel| {
         m.primary_node()
             .is_some_and(|n| n.is_responding() && n.role() == Some(Role::Primary))
     };
     harness.until_true("the primary to answer", is_primary).await;
 }
 
-fn entries_since(model: Model, since: Stamp) -> Vec<JournalEntry> {
+fn entries_since(model: LabModel, since: Stamp) -> Vec<JournalEntry> {
     let entries = model.shared.journal.entries();
     entries.filter(|entry| entry.at >= since).cloned().collect()
 }
@@ -527,14 +527,14 @@ struct ClientObserver {
 }
 
 impl ClientObserver {
-    fn new(model: Model) -> Self {
+    fn new(model: LabModel) -> Self {
         Self {
             unknown_before: model.ledger.counts().unknown,
             ..Self::default()
         }
     }
 
-    fn observe(&mut self, model: Model) {
+    fn observe(&mut self, model: LabModel) {
         let counts = model.ledger.counts();
         self.unanswered |= counts.unknown > self.unknown_before;
         self.trouble |= model.writer.pulse.last_error.is_some();

@@ -7,7 +7,7 @@ use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use ratatui::buffer::Cell;
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::Rate;
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
@@ -169,7 +169,7 @@ pub async fn capture(harness: &mut Harness, program: &Application) -> AppCapture
     }
 
     let got = program.results();
-    let model: Model = harness.model();
+    let model: LabModel = harness.model();
     let verification = model.verification.as_ref().expect("it was asked for");
     let readable = verification
         .nodes

@@ -144,9 +144,9 @@ impl Mesh {
 
     /// Runs a comparison and queries every server.
     async fn capture(&mut self, done: LastAction) -> MeshCapture {
-        let well = |m: replab_model::Model| m.shared.subscription_status.iter().all(|flow| flow.state.is_healthy());
+        let well = |m: replab_model::LabModel| m.shared.subscription_status.iter().all(|flow| flow.state.is_healthy());
         self.harness.until_true("both to get each other's writes", well).await;
-        let word = |m: replab_model::Model| {
+        let word = |m: replab_model::LabModel| {
             m.shared
                 .copies
                 .as_ref()

@@ -13,7 +13,7 @@ use replab_model::cluster::command::{
 };
 use replab_model::cluster::replication::sync_rule::SyncRule;
 use replab_model::commands::admit::check_admission;
-use replab_model::{Model, Stamp};
+use replab_model::{LabModel, Stamp};
 
 use super::applications::{self, Application};
 use super::compare::{self, Finding};
@@ -118,7 +118,7 @@ pub async fn capture_groups(harness: &mut Harness, ordered: &BTreeSet<String>) -
     let before = servers::snapshot(harness).await;
     let since = harness.session.now();
     let end = Instant::now() + FRESH_WITHIN;
-    let is_fresh = |group: Model| before.keys().all(|name| sampled(group, name, since));
+    let is_fresh = |group: LabModel| before.keys().all(|name| sampled(group, name, since));
     harness
         .until_lab("fresh samples", |lab| {
             (Instant::now() > end || lab.iter().all(is_fresh)).then_some(())
@@ -139,7 +139,7 @@ pub async fn capture_groups(harness: &mut Harness, ordered: &BTreeSet<String>) -
     screens.into_iter().map(capture_of).collect()
 }
 
-fn sampled(model: Model, name: &str, since: Stamp) -> bool {
+fn sampled(model: LabModel, name: &str, since: Stamp) -> bool {
     let node = model.nodes.iter().find(|n| n.name.as_str() == name);
     // A node that was removed meanwhile isn't waited for.
     node.is_none_or(|n| {
@@ -180,7 +180,7 @@ impl OracleRun {
             let patience = Instant::now() + Duration::from_millis(action.retry_ms);
             self.harness
                 .until_true("admission", |m| {
-                    Instant::now() >= patience || check_admission(m, &action.command).is_ok()
+                    Instant::now() >= patience || check_admission(m.state(), &action.command).is_ok()
                 })
                 .await;
             self.send(&action.command);
@@ -271,8 +271,8 @@ impl OracleRun {
         let alter = format!("ALTER SYSTEM SET {setting} = {}", old + 5);
         drop(self.harness.psql_within(PSQL_WITHIN, primary.as_str(), &alter).await);
         for command in [
-            PowerAction::Stop.command_for(primary.clone()),
-            PowerAction::Start.command_for(primary),
+            Command::power(PowerAction::Stop, primary.clone()),
+            Command::power(PowerAction::Start, primary),
         ] {
             self.send(&command);
             self.until_idle().await;
@@ -297,7 +297,7 @@ impl OracleRun {
 
     /// What is refused has not happened.
     fn send(&mut self, command: &Command) {
-        if check_admission(self.harness.model(), command).is_ok() {
+        if check_admission(self.harness.model().state(), command).is_ok() {
             println!("{:8.3} {command}", self.harness.session.now().0 as f64 / 1e6);
             if let Command::Node(NodeCommand::PauseReplay(node)) = command {
                 self.ordered.insert(node.to_string());
@@ -354,7 +354,7 @@ impl OracleRun {
             let since = self.harness.session.now();
             let still = last.elapsed().as_millis() as u64;
             let model = self.harness.model();
-            match repair::next_repair_command(model, still).filter(|c| check_admission(model, c).is_ok()) {
+            match repair::next_repair_command(model, still).filter(|c| check_admission(model.state(), c).is_ok()) {
                 Some(command) => {
                     self.send(&command);
                     last = Instant::now();

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::{CommandOrigin, Rate};
 use replab_model::cluster::messages::WriterPlan;
 use replab_model::cluster::nodes::topology::Topology;
@@ -98,7 +98,7 @@ struct ReadSnapshotPair<'a> {
     after: &'a ReadSnapshot,
 }
 
-fn answering(model: Model) -> BTreeSet<String> {
+fn answering(model: LabModel) -> BTreeSet<String> {
     model
         .nodes
         .iter()

@@ -6,7 +6,7 @@ use replab_model::cluster::nodes::sample::WaitingCommit;
 use replab_model::cluster::replication::wal_extent::WalExtent;
 use replab_model::diagnosis::situation::Situation;
 use replab_model::lessons::condition::{QUANTITIES, QuantityValue};
-use replab_model::{Fault, Model, Node, NodeName};
+use replab_model::{Fault, LabModel, Node, NodeName};
 
 /// Everything that is shown at one moment.
 #[derive(Clone, Debug)]
@@ -78,19 +78,19 @@ pub struct SessionClaims {
 pub const BACKEND_QUERY: &str =
     "SELECT pid, extract(epoch FROM backend_start)::text FROM pg_stat_activity WHERE pid = pg_backend_pid()";
 
-fn asked(model: Model, quantity: &str, of: &NodeName) -> Option<String> {
+fn asked(model: LabModel, quantity: &str, of: &NodeName) -> Option<String> {
     let row = QUANTITIES
         .iter()
         .find(|q| q.name == quantity)
         .unwrap_or_else(|| panic!("there is no {quantity}"));
-    match row.current_value(model, Some(of)) {
+    match row.current_value(model.state(), Some(of)) {
         QuantityValue::Unknown => None,
         value => Some(value.to_string()),
     }
 }
 
 impl Screen {
-    pub fn of(model: Model) -> Self {
+    pub fn of(model: LabModel) -> Self {
         let server = model.write_target_name().map(ToString::to_string);
         Self {
             situation: model.situation(),
@@ -107,7 +107,7 @@ impl Screen {
     }
 }
 
-fn node(model: Model, node: &Node) -> NodeClaims {
+fn node(model: LabModel, node: &Node) -> NodeClaims {
     let ask = |quantity| asked(model, quantity, &node.name);
     let took = node.sample.as_ref().map_or(0, |s| s.took_us);
     let slots = model.slots().into_iter().filter(|s| s.on == node.name && s.fresh);
@@ -142,7 +142,7 @@ fn node(model: Model, node: &Node) -> NodeClaims {
 }
 
 /// Those that the screen names, of those that the server lists.
-fn waits(model: Model, server: &str) -> Vec<WaitClaims> {
+fn waits(model: LabModel, server: &str) -> Vec<WaitClaims> {
     let needs = model.required_standbys();
     let on: Vec<String> = needs
         .each

@@ -134,7 +134,7 @@ async fn play(seed: u64) {
         let [more_roles, more_keys] = compare(&panel, &before, &after);
         roles += more_roles;
         keys += more_keys;
-        if lab.model().shared.script.as_ref().is_some_and(Script::is_over) {
+        if lab.model().script().is_some_and(Script::is_over) {
             break;
         }
     }

@@ -2,6 +2,7 @@
 
 use replab_model::cluster::command::Command;
 use replab_model::cluster::patroni::{Service, ServiceState};
+use replab_model::commands::by_hand::by_hand;
 
 use super::{assert_holds, count_lost_soundly, run_all, shell, until, until_writes};
 use crate::support::harness::{Harness, name};
@@ -53,7 +54,7 @@ async fn commands_that_would_fight_patroni_are_refused(lab: &mut Harness) {
 /// Types the `patronictl` line that the lab shows for a command.
 async fn type_shown_line(lab: &mut Harness, command: &str) {
     let command: Command = command.parse().unwrap();
-    for line in command.by_hand(lab.model()).unwrap().lines {
+    for line in by_hand(&command, lab.model().state()).unwrap().lines {
         shell(lab, line.node.as_str(), &line.script).await;
     }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::failover::detector::FailoverCause;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::cluster::work::verdict::Verdict;
@@ -256,7 +256,7 @@ async fn standbys_that_lag_too_much_are_not_promoted(lab: &mut Harness) {
 /// Switches `synchronous_mode` on, and returns the standby that Patroni has chosen and the other one.
 async fn choose_synchronous_standby(lab: &mut Harness) -> [&'static str; 2] {
     lab.command("sync first 1 (s1, s2)").await;
-    let is_recorded = |model: replab_model::Model| model.patroni.as_ref()?.keys.sync_standbys.first().cloned();
+    let is_recorded = |model: replab_model::LabModel| model.patroni.as_ref()?.keys.sync_standbys.first().cloned();
     match lab.until("a synchronous standby in etcd", is_recorded).await.as_str() {
         "s1" => ["s1", "s2"],
         _ => ["s2", "s1"],
@@ -347,7 +347,7 @@ async fn loss_after_patroni_has_changed_the_rule_is_put_down_to_that(lab: &mut H
     lab.command("kill s2").await;
     until(lab, "rule ~ (s1)").await;
     // Patroni changes the rule before its /sync key, and until then it wouldn't promote s1 without s2.
-    let is_only_s1 = |model: Model| model.patroni.as_ref().unwrap().keys.sync_standbys == [name("s1")];
+    let is_only_s1 = |model: LabModel| model.patroni.as_ref().unwrap().keys.sync_standbys == [name("s1")];
     lab.until_true("a /sync key without s2", is_only_s1).await;
     run_all(lab, &["kill p", "lease skip"]).await;
     until(lab, "primary = s1").await;

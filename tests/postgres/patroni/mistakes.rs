@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::Command;
 use replab_model::cluster::journal::{EntryKind, Tone};
 use replab_model::diagnosis::explanation::Diagnosis;
@@ -65,7 +65,7 @@ async fn type_fix(lab: &mut Harness, node: &str, diagnosis: &Diagnosis) {
     }
     until_all_healthy(lab).await;
 
-    let is_running = |model: Model| {
+    let is_running = |model: LabModel| {
         model.patroni.as_ref().unwrap().member(&name(node)).unwrap().belief() == "replica"
             || model.patroni.as_ref().unwrap().passes_primary_check(&name(node))
     };
@@ -338,7 +338,7 @@ async fn lose_the_leader_and_s1(lab: &mut Harness) {
 async fn make_s1_the_synchronous_standby(lab: &mut Harness) {
     set_tag(lab, "s2", "nosync").await;
     lab.command("sync first 1 (s1, s2)").await;
-    let is_recorded = |model: Model| model.patroni.as_ref().unwrap().keys.sync_standbys == [name("s1")];
+    let is_recorded = |model: LabModel| model.patroni.as_ref().unwrap().keys.sync_standbys == [name("s1")];
     lab.until_true("s1 to be the synchronous standby in etcd", is_recorded)
         .await;
 }
@@ -357,7 +357,7 @@ async fn stopped_synchronous_standby_is_offered_first(lab: &mut Harness) {
 
 async fn stopped_member_of_a_quorum_is_offered_first(lab: &mut Harness) {
     lab.command("sync any 1 (s1, s2)").await;
-    let has_both = |model: Model| model.patroni.as_ref().unwrap().keys.sync_standbys.len() == 2;
+    let has_both = |model: LabModel| model.patroni.as_ref().unwrap().keys.sync_standbys.len() == 2;
     lab.until_true("both standbys to be in the quorum", has_both).await;
     // Patroni takes a standby out of the quorum as soon as it disconnects.
     run_all(lab, &["patroni kill p", "kill s1", "kill p", "lease skip"]).await;
@@ -382,7 +382,7 @@ async fn loss_after_a_manual_failover_is_put_down_to_that(lab: &mut Harness) {
 async fn standby_outside_the_quorum_wins_only_a_manual_failover(lab: &mut Harness) {
     set_tag(lab, "s2", "nosync").await;
     lab.command("sync any 1 (s1, s2)").await;
-    let is_recorded = |model: Model| model.patroni.as_ref().unwrap().keys.sync_standbys == [name("s1")];
+    let is_recorded = |model: LabModel| model.patroni.as_ref().unwrap().keys.sync_standbys == [name("s1")];
     lab.until_true("s1 to be the quorum in etcd", is_recorded).await;
 
     lab.command("refuse p s2").await;

@@ -1,7 +1,7 @@
 //! The tasks of the first stage. The lessons' own tests play two right solutions of each; these are wrong ones, ways
 //! around the goal, and then one more that is right.
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::messages::{Msg, Playback};
 use replab_model::lessons::script::FailureKind::{ClaimUnmet, CommitUnprotected};
 use replab_model::lessons::script::{Script, Step};
@@ -149,24 +149,24 @@ async fn a_refused_pg_hba_conf_keeps_the_step_open(mut harness: Harness) {
     let edits_file = |step: &Step| step.by_learner && step.commands()[0].to_string().contains("pg_hba.conf");
     let turn = lesson.steps.iter().position(edits_file).unwrap();
     harness.listen();
-    harness.session.lab.shared.script = Some(Script {
+    harness.session.lab.set_lesson(Some(Script {
         interactive: true,
         ..lesson
-    });
+    }));
     harness.session.handle_message(Msg::Play(Playback::Step(turn - 1)));
-    let is_at_turn = |model: Model| script(model).at == turn && script(model).is_learners_turn();
+    let is_at_turn = |model: LabModel| script(model).at == turn && script(model).is_learners_turn();
     harness.until_true("the turn", is_at_turn).await;
 
     let append = "for method in scram-sha256 scram-sha-256; do \
         echo \"host replication replicator all $method\" >> $PGDATA/pg_hba.conf; done; pg_ctl reload";
     harness.try_shell("p", append).await.unwrap();
-    let is_refused = |model: Model| {
+    let is_refused = |model: LabModel| {
         let mut queries = script(model).current_goal_queries();
         queries.any(|(query, reading)| query.describe(reading).contains("refused"))
     };
     harness.until_true("the refusal", is_refused).await;
 
-    let advice = |model: Model| Some(script(model).goal.feedback.as_ref()?.split_once("with: ")?.1.to_owned());
+    let advice = |model: LabModel| Some(script(model).goal.feedback.as_ref()?.split_once("with: ")?.1.to_owned());
     let repair = harness.until("the advice", advice).await;
     harness
         .try_shell("p", &format!("{repair}; pg_ctl reload"))

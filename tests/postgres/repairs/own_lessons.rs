@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use super::{Accepted, FailureKind, Harness, Model, Node, Refused, attempt, open_task, script, shape_of};
+use super::{Accepted, FailureKind, Harness, LabModel, Node, Refused, attempt, open_task, script, shape_of};
 
 const LESSON: &str = r#"
 title = "T"
@@ -103,7 +103,7 @@ async fn servers_that_are_kept_during_a_test_all_run() {
         return;
     };
     open_task(&mut harness, replab_scenario::parse("own", lesson).unwrap().script, 1).await;
-    let is_restarting = |model: Model| !model.nodes.iter().all(Node::is_running);
+    let is_restarting = |model: LabModel| !model.nodes.iter().all(Node::is_running);
     harness.until_true("the test's restart", is_restarting).await;
 
     let kept = harness.session.close_keeping_servers(harness.env.path().to_owned());
@@ -131,7 +131,7 @@ async fn server_that_is_killed_during_a_tests_restart_stays_down() {
     };
     open_task(&mut harness, replab_scenario::parse("own", lesson).unwrap().script, 1).await;
     harness.command("freeze s1").await;
-    let is_stopping = |model: Model| {
+    let is_stopping = |model: LabModel| {
         model.nodes[0]
             .logs
             .iter()

@@ -1,7 +1,7 @@
 //! Restores after failovers that have lost writes. A plain restore must have the primary's rows, and the command that the
 //! lab names for a target on an abandoned branch must reach it.
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::cause_name::CauseName;
 use replab_model::cluster::command::Command;
 
@@ -122,7 +122,7 @@ async fn one_failover_with_a_backup_on_the_abandoned_branch(mut harness: Harness
 
     // A copy of the abandoned branch is missing the writes after the failover, and `why` names that cause.
     harness.command("restore r to latest timeline 1").await;
-    let has_cause = |model: Model| {
+    let has_cause = |model: LabModel| {
         let findings = model.findings();
         findings
             .iter()
@@ -170,7 +170,7 @@ async fn copy_that_shares_the_new_timeline_gets_a_next_step(mut harness: Harness
     }
 
     let stop: Command = "stop t".parse().unwrap();
-    let is_advised = |model: Model| model.advice().contains(&stop);
+    let is_advised = |model: LabModel| model.advice().contains(&stop);
     harness.until_true("the advice to stop the copy", is_advised).await;
     harness.close().await;
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use replab_model::cluster::command::{Command, all_command_specs};
 use replab_model::vocabulary::rng::SeededRng;
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 
 /// Each command with its weight. `{p}` is the primary, `{s}` another node, `{a}` and `{b}` are any two nodes, `{g}` and
 /// `{h}` two groups, and `{q}` is the primary of `{h}`. A command that the lab refuses is drawn again.
@@ -172,7 +172,7 @@ pub fn fill_all(text: &str, lab: &Lab, rng: &mut SeededRng) -> Option<Vec<Comman
 }
 
 /// Mostly a rule that lists some standbys. Sometimes it lists `*`, or the primary too.
-pub fn draw_rule(group: Model, rng: &mut SeededRng) -> String {
+pub fn draw_rule(group: LabModel, rng: &mut SeededRng) -> String {
     let lists_primary = rng.chance(15) || group.nodes.len() == 1;
     let listable = group
         .node_names()

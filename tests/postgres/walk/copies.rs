@@ -3,7 +3,7 @@
 use replab_model::cluster::primaries::row_gaps::UndeliveredRows;
 use replab_model::cluster::symptom::Symptom;
 use replab_model::cluster::work::ledger::{count, ids_difference};
-use replab_model::{Model, NodeName};
+use replab_model::{LabModel, NodeName};
 
 use super::Walk;
 use super::repair::Goal;
@@ -42,7 +42,7 @@ impl Walk {
     }
 
     fn has_warning_about_rows(&self) -> bool {
-        let mut findings = self.lab().iter().flat_map(Model::findings);
+        let mut findings = self.lab().iter().flat_map(|model| model.findings());
         findings.any(|finding| [Symptom::RowsMayDiffer, Symptom::RowsMissing].contains(&finding.symptom))
     }
 

@@ -7,7 +7,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::failover::lost_writes::CountedLoss;
 use replab_model::cluster::work::ledger::{WriteIds, count, ids_difference, ids_intersection, ids_union};
 use replab_model::cluster::work::loss_estimate::LossEstimate;
@@ -113,7 +113,7 @@ impl LossHistory {
     }
 }
 
-fn has_rival(group: Model) -> bool {
+fn has_rival(group: LabModel) -> bool {
     let mut others = group
         .members()
         .filter(|node| group.primary.as_ref() != Some(&node.name));
@@ -154,7 +154,7 @@ impl Walk {
 
 /// `rows` has the writes on each server that has answered.
 fn find_false_statement(
-    group: Model,
+    group: LabModel,
     history: &LossHistory,
     missing: &WriteIds,
     rows: &[(String, String)],

@@ -1,6 +1,6 @@
 //! Checks a repaired cluster. A difference or a loss passes only if the lab has announced it.
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::journal::{EntryKind, JournalEntry};
 use replab_model::cluster::symptom::Symptom;
 use replab_model::cluster::work::durability_guarantee::RULE_CHANGED;
@@ -129,7 +129,7 @@ pub fn parse_writes(rows: &str) -> WriteIds {
 
 /// A weaker rule needs a warning that is still shown. For a stronger one, it is enough that a promotion has named it, or
 /// that it was set on this server before a split brain.
-fn has_announced_other_rule(group: Model, requested: u32) -> bool {
+fn has_announced_other_rule(group: LabModel, requested: u32) -> bool {
     let rule = group.write_target_rule().unwrap();
     if rule.required_confirmations() < requested {
         let symptoms = [Symptom::NotSynchronous, Symptom::RuleWeakened];
@@ -149,7 +149,7 @@ fn has_announced_other_rule(group: Model, requested: u32) -> bool {
 }
 
 /// The writes whose guarantee has ended for a reason that the journal gave in a warning about lost writes.
-fn announced_losses(group: Model) -> WriteIds {
+fn announced_losses(group: LabModel) -> WriteIds {
     let mut announced = WriteIds::new();
     for (why, writes) in &group.ledger.voided {
         // After a rule change, the warning names the standby instead.

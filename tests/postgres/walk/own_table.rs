@@ -12,7 +12,7 @@ use replab_model::cluster::failover::primary_change::PrimaryChange;
 use replab_model::cluster::nodes::topology::GroupName;
 use replab_model::cluster::work::verdict::Verification;
 use replab_model::diagnosis::situation::Situation;
-use replab_model::{Lab, Model, Node, OpId, Stamp};
+use replab_model::{Lab, LabModel, Node, OpId, Stamp};
 
 use super::{STEPS, Shape, Walk, commands, start_lab};
 use crate::support::harness::Harness;
@@ -82,7 +82,7 @@ impl OwnRow {
     }
 
     /// Whether the lab calls every change lossless that may have lost it.
-    fn is_called_safe(&self, group: Model) -> bool {
+    fn is_called_safe(&self, group: LabModel) -> bool {
         let changes = &group.primary_changes;
         let was_on_labs_primary = changes.iter().any(|change| change.old_history == self.history);
         let may_have_lost_it =
@@ -210,7 +210,7 @@ impl Walk {
 
     fn false_reassurance(&self, copies: &BTreeMap<String, BTreeSet<String>>) -> Option<String> {
         let lab = self.lab();
-        let copy_of_primary = |group: Model| copies.get(group.primary.as_ref()?.as_str());
+        let copy_of_primary = |group: LabModel| copies.get(group.primary.as_ref()?.as_str());
         let of_primaries: BTreeSet<_> = lab.iter().filter_map(copy_of_primary).collect();
         if of_primaries.len() > 1 && lab.situation(0).1 == Situation::Ok {
             return Some(format!(

@@ -6,7 +6,7 @@ use replab_model::cluster::cause_name::CauseName;
 use replab_model::cluster::command::Command;
 use replab_model::cluster::log::known_errors::Remedy;
 use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 
 use super::{PATIENCE, Walk};
 
@@ -30,7 +30,7 @@ pub(super) enum Goal {
 
 fn advice_of(lab: &Lab, goal: Goal) -> Vec<Command> {
     let is_wanted = |command: &Command| goal == Goal::EqualCopies || command.spec().verb != "diff";
-    let commands = lab.iter().flat_map(Model::advice).filter(is_wanted);
+    let commands = lab.iter().flat_map(|model| model.advice()).filter(is_wanted);
     commands.chain(fixes_for_disabled_subscriptions(lab)).collect()
 }
 
@@ -49,7 +49,7 @@ fn shell_fixes(lab: &Lab, is_wanted: fn(&Diagnosis) -> bool) -> impl Iterator<It
 
 /// Whether the lab calls itself healthy, and has nothing more to do, to advise or to report.
 fn is_repaired(lab: &Lab, goal: Goal) -> bool {
-    let has_reported_all = |group: Model| {
+    let has_reported_all = |group: LabModel| {
         let symptoms: usize = group.nodes.iter().map(|node| node.symptoms.len()).sum();
         symptoms == group.findings().len()
     };

@@ -1,5 +1,6 @@
 //! The values that a frame is drawn from, and the measurements behind them.
 
+use replab_model::cluster::incident::lanes::{LaneOwner, LaneState};
 use replab_model::cluster::nodes::watch::comparison::{Comparison, Presence};
 use replab_model::cluster::primaries::subscriptions::SubscriptionStatus;
 use replab_model::cluster::replication::lag::LargestLag;
@@ -10,10 +11,9 @@ use replab_model::cluster::work::marked_write::Visibility;
 use replab_model::cluster::work::stale_share::StaleShare;
 use replab_model::diagnosis::clients::ClientsState;
 use replab_model::diagnosis::findings::Subject;
-use replab_model::diagnosis::incident::lanes::{LaneOwner, LaneState};
 use replab_model::diagnosis::situation::Situation;
 use replab_model::vocabulary::terms::{CommitLevel, SyncState};
-use replab_model::{Lab, Model, Node, NodeName, Stamp};
+use replab_model::{Lab, LabModel, Node, NodeName, Stamp};
 use replab_ui::panels::topology::ServerMarks;
 
 #[derive(Clone, Debug)]
@@ -103,7 +103,7 @@ impl Frame {
         let shared = &lab.shared;
         let (subject, situation) = lab.situation(0);
         let hidden = shared.disclosure();
-        let is_sandbox = shared.script.is_none();
+        let is_sandbox = !shared.lesson.is_playing;
         let watch = shared.watch.as_ref().map(|watch| Comparison::of(lab, watch));
         let conflict = shared.current_conflict_row().map(|row| {
             let values = shared.values_of_conflict_row(&row).into_iter();
@@ -144,9 +144,9 @@ impl Frame {
     }
 }
 
-fn group(lab: &Lab, model: Model, watch: Option<&Comparison>) -> GroupFrame {
+fn group(lab: &Lab, model: LabModel, watch: Option<&Comparison>) -> GroupFrame {
     let now = model.shared.now;
-    let has_block = model.writer.away.is_none() && (model.writer.plan.clients > 0 || model.shared.script.is_none());
+    let has_block = model.writer.away.is_none() && (model.writer.plan.clients > 0 || model.script().is_none());
     let promoted_at = model.primary_changes.last().map(|change| change.at);
     let verified_at = model.verification.as_ref().map(|verification| verification.at);
     let last_stale = model.readers.recent.iter().rfind(|(.., stale)| *stale > 0);
@@ -181,7 +181,7 @@ fn group(lab: &Lab, model: Model, watch: Option<&Comparison>) -> GroupFrame {
     }
 }
 
-fn server(lab: &Lab, model: Model, marks: ServerMarks, watch: Option<&Comparison>) -> Server {
+fn server(lab: &Lab, model: LabModel, marks: ServerMarks, watch: Option<&Comparison>) -> Server {
     let node = model.group.node(&marks.name).unwrap();
     let owner = LaneOwner::Node(node.name.clone());
     let lane = model.incidents.state_of(&owner);
@@ -214,13 +214,13 @@ fn server(lab: &Lab, model: Model, marks: ServerMarks, watch: Option<&Comparison
             && node.upstream.as_ref() == model.write_target_name(),
         is_read_from: model.readers.targets.nodes.contains(&node.name),
         least_lag_bytes: least_lag_bytes(model, node).unwrap_or(0),
-        own_row: marked.map(|marked| marked.visibility_on(node, lab.group_at(marked.group))),
+        own_row: marked.map(|marked| marked.visibility_on(node, lab.group_at(marked.group).state())),
         watched: watch.and_then(|watch| watched(watch, node)),
         marks,
     }
 }
 
-fn least_lag_bytes(model: Model, node: &Node) -> Option<u64> {
+fn least_lag_bytes(model: LabModel, node: &Node) -> Option<u64> {
     let primary = model.primary_node().filter(|primary| primary.history == node.history)?;
     let earlier = primary
         .previous_position

@@ -14,7 +14,7 @@ pub fn lesson() -> Lab {
         during_ms: 0,
     };
     let step = |name: &str, kind| Step::new(name, kind);
-    model.shared.script = Some(Script {
+    model.set_lesson(Some(Script {
         name: "10-freeze-is-not-crash".into(),
         title: "Freeze is not crash".into(),
         summary: "s1 frozen: commits wait until the primary gives up on it".into(),
@@ -69,26 +69,27 @@ pub fn lesson() -> Lab {
             },
         ],
         ..Script::default()
-    });
+    }));
     model
 }
 
 /// The lesson waits for a condition.
 pub fn lesson_waits() -> Lab {
     let mut model = lesson();
-    let script = model.shared.script.as_mut().unwrap();
-    script.at = 4;
-    script.progress = StepProgress::Watching {
-        since: at(191.0),
-        held: None,
-    };
-    script.results.push(StepResult {
-        ok: true,
-        ms: 900,
-        detail: String::new(),
-        wording: String::new(),
-        log_line: None,
-        after: 0,
+    model.edit_lesson(|script| {
+        script.at = 4;
+        script.progress = StepProgress::Watching {
+            since: at(191.0),
+            held: None,
+        };
+        script.results.push(StepResult {
+            ok: true,
+            ms: 900,
+            detail: String::new(),
+            wording: String::new(),
+            log_line: None,
+            after: 0,
+        });
     });
     model
 }
@@ -96,43 +97,45 @@ pub fn lesson_waits() -> Lab {
 /// The lesson asks, with a hint taken.
 pub fn lesson_asks() -> Lab {
     let mut model = lesson();
-    let script = model.shared.script.as_mut().unwrap();
-    let question = QuizQuestion {
-        text: "## What will the commits do?\n\ns1 is **frozen**, s2 is healthy.".into(),
-        choices: vec![
-            "They continue with s2".into(),
-            "They wait until p gives up on s1".into(),
-        ],
-        answer: 1,
-        why: "# Connected, but silent\n\np hears nothing, and nothing tells it otherwise.".into(),
-    };
+    model.edit_lesson(|script| {
+        let question = QuizQuestion {
+            text: "## What will the commits do?\n\ns1 is **frozen**, s2 is healthy.".into(),
+            choices: vec![
+                "They continue with s2".into(),
+                "They wait until p gives up on s1".into(),
+            ],
+            answer: 1,
+            why: "# Connected, but silent\n\np hears nothing, and nothing tells it otherwise.".into(),
+        };
 
-    script.steps[3] = Step {
-        chapter: Some("A freeze".into()),
-        hints: vec!["What does p know of s1?".into(), "Look at the countdown.".into()],
-        ..Step::new("ask", StepKind::Ask(question))
-    };
-    script.steps[5] = Step::new("answer", StepKind::Reveal(3));
-    script.progress = StepProgress::Asking(at(190.0));
-    script.hints = 1;
+        script.steps[3] = Step {
+            chapter: Some("A freeze".into()),
+            hints: vec!["What does p know of s1?".into(), "Look at the countdown.".into()],
+            ..Step::new("ask", StepKind::Ask(question))
+        };
+        script.steps[5] = Step::new("answer", StepKind::Reveal(3));
+        script.progress = StepProgress::Asking(at(190.0));
+        script.hints = 1;
+    });
     model
 }
 
 /// The lesson reveals that the answer was wrong.
 pub fn lesson_reveals() -> Lab {
     let mut model = lesson_asks();
-    let script = model.shared.script.as_mut().unwrap();
-    script.answers.insert(3, 0);
-    let passed = StepResult {
-        ok: true,
-        ms: 900,
-        detail: "no commit waits after 0.9 s".into(),
-        wording: String::new(),
-        log_line: None,
-        after: 0,
-    };
-    script.results.extend([passed.clone(), passed]);
-    (script.at, script.hints, script.progress) = (5, 0, StepProgress::Reading(at(192.0)));
+    model.edit_lesson(|script| {
+        script.answers.insert(3, 0);
+        let passed = StepResult {
+            ok: true,
+            ms: 900,
+            detail: "no commit waits after 0.9 s".into(),
+            wording: String::new(),
+            log_line: None,
+            after: 0,
+        };
+        script.results.extend([passed.clone(), passed]);
+        (script.at, script.hints, script.progress) = (5, 0, StepProgress::Reading(at(192.0)));
+    });
     model
 }
 
@@ -140,42 +143,45 @@ pub fn lesson_reveals() -> Lab {
 pub fn lesson_auto() -> Lab {
     let mut model = lesson();
     let now = model.shared.now;
-    let script = model.shared.script.as_mut().unwrap();
-    (script.autoplay_since, script.speed, script.progress) = (Some(at(10.0)), 2, StepProgress::Reading(now));
+    model.edit_lesson(|script| {
+        (script.autoplay_since, script.speed, script.progress) = (Some(at(10.0)), 2, StepProgress::Reading(now));
+    });
     model
 }
 
 /// The lesson has finished.
 pub fn lesson_over() -> Lab {
     let mut model = lesson_reveals();
-    let script = model.shared.script.as_mut().unwrap();
-    let text = StepResult {
-        ok: true,
-        ms: 9_000,
-        detail: "answered wrongly".into(),
-        wording: String::new(),
-        log_line: None,
-        after: 0,
-    };
-    script.results.push(text);
-    script.at = script.steps.len();
+    model.edit_lesson(|script| {
+        let text = StepResult {
+            ok: true,
+            ms: 9_000,
+            detail: "answered wrongly".into(),
+            wording: String::new(),
+            log_line: None,
+            after: 0,
+        };
+        script.results.push(text);
+        script.at = script.steps.len();
+    });
     model
 }
 
 /// It stopped: what it waited for did not come.
 pub fn lesson_stopped() -> Lab {
     let mut model = lesson_waits();
-    let script = model.shared.script.as_mut().unwrap();
-    script.steps[4].name = "no commit is blocked".into();
-    let detail = "waiting = 0: it is 8 (after 8004 ms)".into();
-    script.results.push(StepResult {
-        ok: false,
-        ms: 8_004,
-        detail,
-        wording: String::new(),
-        log_line: None,
-        after: 0,
+    model.edit_lesson(|script| {
+        script.steps[4].name = "no commit is blocked".into();
+        let detail = "waiting = 0: it is 8 (after 8004 ms)".into();
+        script.results.push(StepResult {
+            ok: false,
+            ms: 8_004,
+            detail,
+            wording: String::new(),
+            log_line: None,
+            after: 0,
+        });
+        script.at = script.steps.len();
     });
-    script.at = script.steps.len();
     model
 }

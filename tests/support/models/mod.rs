@@ -327,8 +327,9 @@ fn history(model: &mut Lab, stop: f64, waits: bool) {
             us: Some(900),
         };
         let lags = [lag("s1", 1_400.0 + 300.0 * wave), lag("s2", 9_200.0 + 4_000.0 * wave)];
+        let at = Stamp(model.shared.now.0 - (ago * 1e6) as u64);
         model.groups[0].history.push(ChartPoint {
-            at: Stamp(model.shared.now.0 - (ago * 1e6) as u64),
+            at,
             commits_per_s: if stopped { 0.0 } else { 1_150.0 + 140.0 * wave },
             p50_us: (!stopped).then_some((900.0 + 150.0 * wave) as u64),
             p99_us: (!stopped).then_some((2_100.0 + 900.0 * wave) as u64),

@@ -37,7 +37,7 @@ pub(super) fn write(
         .iter()
         .map(|moment| (moment.step, moment))
         .collect();
-    let Some(script) = recorded.end.shared.lesson().filter(|_| !moments.is_empty()) else {
+    let Some(script) = recorded.end.lesson().filter(|_| !moments.is_empty()) else {
         bail!(UsageError(format!(
             "{} has no lesson's texts; --svg AT exports the screen at a moment",
             recorded.name
@@ -84,12 +84,12 @@ fn is_own_slide(path: &Path) -> bool {
 
 fn render(mut lab: Lab, (width, height): (u16, u16), shade: Shade) -> Buffer {
     // How the lesson was played has no place on a slide.
-    if let Some(script) = &mut lab.shared.script {
+    lab.edit_lesson(|script| {
         script.answers.clear();
         script.autoplay_since = None;
         script.has_presenter = false;
         script.last_error = None;
-    }
+    });
 
     let mut view = export_view(Medium::Slide, (width, height), shade);
     view.sync_with_lesson(&lab);

@@ -27,10 +27,10 @@ pub enum PowerAction {
     Thaw,
 }
 
-impl PowerAction {
-    /// The command that does it to this node.
-    pub fn command_for(self, node: NodeName) -> Command {
-        NodeCommand::PowerAction(self, node).into()
+impl Command {
+    /// The command that does this to a node.
+    pub fn power(action: PowerAction, node: NodeName) -> Self {
+        NodeCommand::PowerAction(action, node).into()
     }
 }
 

@@ -79,7 +79,7 @@ impl Command {
         Some(
             regions
                 .nodes_in(region)
-                .map(|node| power.command_for(node.clone()))
+                .map(|node| Command::power(power, node.clone()))
                 .collect(),
         )
     }

@@ -5,9 +5,6 @@ use crate::cluster::command::Command;
 use crate::cluster::command::facts::{CommandFacts, NodeScope};
 use crate::cluster::command::syntax::spellings;
 
-/// How many of the last lines of a script's output reach the journal.
-const JOURNAL_LINES: usize = 4;
-
 /// A command for a node's shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShellCommand {
@@ -29,12 +26,6 @@ impl ShellCommand {
             observed_on: NodeScope::AllNodes,
             ..CommandFacts::naming_nodes(&[node])
         }
-    }
-
-    /// The last lines of an output, as one line for the journal.
-    pub fn summarize_output(output: &str) -> String {
-        let lines: Vec<&str> = output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-        lines[lines.len().saturating_sub(JOURNAL_LINES)..].join(" / ")
     }
 }
 

@@ -8,31 +8,34 @@ use crate::cluster::messages::{Effect, WriterPlan};
 use crate::cluster::nodes::topology::GroupName;
 use crate::cluster::work::client_limit;
 use crate::vocabulary::text::count_with_noun;
-use crate::{GuestClients, Lab, LabStage, Model, ModelMut, Node};
+use crate::{Cluster, GuestClients, LabStage, Model, ModelMut, Node};
 
 /// Clients fail over only after their primary has been down for this long: one that is back sooner was only restarted.
 const FAILOVER_DELAY_MS: u64 = 1_000;
 
 /// Updates where each group's clients write, and reports what has changed.
-pub(crate) fn update_client_destinations(lab: &mut Lab) -> Vec<Effect> {
-    if lab.shared.subscriptions.is_empty() || lab.shared.stage != LabStage::Live || lab.shared.is_resetting() {
+pub(crate) fn update_client_destinations(cluster: &mut Cluster) -> Vec<Effect> {
+    if cluster.shared.subscriptions.is_empty()
+        || cluster.shared.stage != LabStage::Live
+        || cluster.shared.is_resetting()
+    {
         return Vec::new();
     }
 
-    for number in 0..lab.group_count() {
-        let host = find_fallback_group(lab, lab.group_at(number));
-        redirect_clients(&mut lab.nth_mut(number), host);
+    for number in 0..cluster.group_count() {
+        let host = find_fallback_group(cluster, cluster.group_at(number));
+        redirect_clients(&mut cluster.nth_mut(number), host);
     }
 
     let mut has_changed = false;
-    for number in 0..lab.group_count() {
-        let guests = clients_failed_over_to(lab, lab.group_at(number));
-        let writer = &mut lab.groups[number].writer;
+    for number in 0..cluster.group_count() {
+        let guests = clients_failed_over_to(cluster, cluster.group_at(number));
+        let writer = &mut cluster.groups[number].writer;
         has_changed |= writer.guests != guests;
         writer.guests = guests;
     }
 
-    lab.for_each_group(|group| {
+    cluster.for_each_group(|group| {
         if has_changed {
             vec![Effect::Writer(group.writer.plan.clone())]
         } else {
@@ -41,8 +44,8 @@ pub(crate) fn update_client_destinations(lab: &mut Lab) -> Vec<Effect> {
     })
 }
 
-fn clients_failed_over_to(lab: &Lab, host: Model) -> Option<GuestClients> {
-    let guests = lab
+fn clients_failed_over_to(cluster: &Cluster, host: Model) -> Option<GuestClients> {
+    let guests = cluster
         .iter()
         .filter(|guest| guest.writer.away.is_some() && guest.writer.away == host.group_name);
     let plans = guests
@@ -88,15 +91,16 @@ fn redirect_clients(group: &mut ModelMut, to: Option<GroupName>) {
 }
 
 /// The group to which the clients of this one go; None if they have a server of their own, or may soon have one.
-fn find_fallback_group(lab: &Lab, group: Model) -> Option<GroupName> {
+fn find_fallback_group(cluster: &Cluster, group: Model) -> Option<GroupName> {
     if !group.writer.follows {
         return None;
     }
 
     let node = group.primary_node()?;
     let is_available = |to: &GroupName| {
-        lab.group_index_by_name(to)
-            .is_some_and(|host| takes_writes(lab.group_at(host)))
+        cluster
+            .group_index_by_name(to)
+            .is_some_and(|host| takes_writes(cluster.group_at(host)))
     };
     if takes_writes(group) {
         return None;
@@ -105,18 +109,18 @@ fn find_fallback_group(lab: &Lab, group: Model) -> Option<GroupName> {
         return Some(host.clone());
     }
 
-    let gone = node.is_down() && lab.shared.now.ms_since(node.state_since) >= FAILOVER_DELAY_MS;
+    let gone = node.is_down() && cluster.shared.now.ms_since(node.state_since) >= FAILOVER_DELAY_MS;
     if !gone || group.nodes.iter().any(Node::is_responding) {
         return None;
     }
 
     let home = group.group_name.as_ref()?;
-    let subscriptions = &lab.shared.subscription_status;
+    let subscriptions = &cluster.shared.subscription_status;
     let sends_back = |host: &GroupName| subscriptions.iter().any(|back| back.from == *host && back.to == *home);
     let hosts = subscriptions
         .iter()
         .filter(|out| out.from == *home && sends_back(&out.to) && is_available(&out.to));
-    let nearest = hosts.min_by_key(|out| lab.shared.regions.node_round_trip_us(&node.name, &out.subscriber))?;
+    let nearest = hosts.min_by_key(|out| cluster.shared.regions.node_round_trip_us(&node.name, &out.subscriber))?;
     Some(nearest.to.clone())
 }
 
@@ -125,9 +129,9 @@ fn takes_writes(group: Model) -> bool {
 }
 
 /// Adjusts the writer plans of groups whose clients have failed over, or that host other groups' clients.
-pub(crate) fn adapt_writer_plans(lab: &Lab, effects: &mut [Effect]) {
+pub(crate) fn adapt_writer_plans(cluster: &Cluster, effects: &mut [Effect]) {
     for (group, plan) in effects.iter_mut().filter_map(client_limit::writer_plan_in_effect) {
-        adapt_plan_to_client_failover(lab.group_at(group), plan);
+        adapt_plan_to_client_failover(cluster.group_at(group), plan);
     }
 }
 

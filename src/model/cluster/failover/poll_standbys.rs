@@ -184,7 +184,7 @@ fn will_primary_have_stopped(model: Model, delay_ms: u64) -> bool {
     let killed = |p: &Node| {
         model
             .active_commands()
-            .any(|c| *c == PowerAction::Kill.command_for(p.name.clone()))
+            .any(|c| *c == Command::power(PowerAction::Kill, p.name.clone()))
     };
     let ended = |p: &Node| p.is_down() || (delay_ms == 0 && killed(p));
     model.primary_node().is_some_and(ended)

@@ -181,7 +181,7 @@ mod tests {
     use super::*;
     use crate::cluster::network::links::{LinkEnd, LinkSelector};
     use crate::cluster::nodes::sample::{NodeSettings, NodeState, ReceiverRow, Role, Sample, SenderRow};
-    use crate::{Lab, LabStage, Lsn, Stamp};
+    use crate::{Cluster, LabStage, Lsn, Stamp};
 
     fn sample(role: Role) -> Sample {
         Sample {
@@ -214,7 +214,7 @@ mod tests {
     }
 
     /// p and s1, sampled 100 ms ago, when s1's last reply and s1's last message were this old; the heartbeat beats.
-    fn model(reply_age_ms: i64, message_age_ms: i64) -> Lab {
+    fn model(reply_age_ms: i64, message_age_ms: i64) -> Cluster {
         let lsn = Some(Lsn(900));
         let sender = SenderRow {
             name: "s1".into(),
@@ -255,7 +255,7 @@ mod tests {
         }
 
         let primary = Some("p".parse().unwrap());
-        let mut model = Lab::from(Group {
+        let mut model = Cluster::from(Group {
             nodes,
             primary,
             heartbeat: true,

@@ -4,7 +4,7 @@ use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::Effect;
 use crate::cluster::work::client_limit;
 use crate::vocabulary::text::format_bytes;
-use crate::{Lab, LabStage, ModelMut, NodeName};
+use crate::{Cluster, LabStage, ModelMut, NodeName};
 
 /// Hysteresis, in percent of the floor: the writer resumes only with this much free space.
 const RESUME_PERCENT: u64 = 110;
@@ -13,10 +13,10 @@ const RESUME_PERCENT: u64 = 110;
 const MIN_FREE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Records the free bytes, and stops or resumes the writer.
-pub(crate) fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<Effect> {
-    lab.shared.disk_free = free_bytes;
+pub(crate) fn record_free_space(cluster: &mut Cluster, free_bytes: Option<u64>) -> Vec<Effect> {
+    cluster.shared.disk_free = free_bytes;
     if free_bytes.is_some_and(|free| free >= MIN_FREE_BYTES) {
-        for node in lab.groups.iter_mut().flat_map(|group| &mut group.nodes) {
+        for node in cluster.groups.iter_mut().flat_map(|group| &mut group.nodes) {
             node.reported.disk_full = false;
         }
     }
@@ -25,22 +25,22 @@ pub(crate) fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<E
     let Some(free) = free_bytes else {
         return Vec::new();
     };
-    if lab.shared.disk_floor == 0 {
+    if cluster.shared.disk_floor == 0 {
         return Vec::new();
     }
 
     let left = format_bytes(free);
-    let floor = format_bytes(lab.shared.disk_floor);
-    if !lab.shared.disk_low && free < lab.shared.disk_floor {
-        lab.shared.disk_low = true;
+    let floor = format_bytes(cluster.shared.disk_floor);
+    if !cluster.shared.disk_low && free < cluster.shared.disk_floor {
+        cluster.shared.disk_low = true;
         let text = format!(
             "only {left} is free on the nodes' data disk, below the floor of {floor}: the writer is paused. Free \
              disk space, or remove slots and nodes that keep WAL; it resumes automatically"
         );
-        lab.shared.log(EntryKind::DiskFloor, Tone::Bad, text);
-    } else if lab.shared.disk_low && free >= lab.shared.disk_floor / 100 * RESUME_PERCENT {
-        lab.shared.disk_low = false;
-        lab.shared.log(
+        cluster.shared.log(EntryKind::DiskFloor, Tone::Bad, text);
+    } else if cluster.shared.disk_low && free >= cluster.shared.disk_floor / 100 * RESUME_PERCENT {
+        cluster.shared.disk_low = false;
+        cluster.shared.log(
             EntryKind::DiskFloor,
             Tone::Good,
             format!("{left} is free again: the writer is resuming"),
@@ -49,8 +49,8 @@ pub(crate) fn record_free_space(lab: &mut Lab, free_bytes: Option<u64>) -> Vec<E
         return Vec::new();
     }
 
-    let live = lab.shared.stage == LabStage::Live;
-    lab.for_each_group(|model| {
+    let live = cluster.shared.stage == LabStage::Live;
+    cluster.for_each_group(|model| {
         if live {
             vec![Effect::Writer(model.writer.plan.clone())]
         } else {
@@ -83,8 +83,8 @@ pub(crate) fn report_full_disk(model: &mut ModelMut, name: &NodeName) {
 }
 
 /// While the disk is low the writer writes nothing, not even bursts. Its plan stays as it is, and applies again later.
-pub(crate) fn pause_writer_if_disk_low(lab: &Lab, effects: &mut [Effect]) {
+pub(crate) fn pause_writer_if_disk_low(cluster: &Cluster, effects: &mut [Effect]) {
     for (_, plan) in effects.iter_mut().filter_map(client_limit::writer_plan_in_effect) {
-        plan.held |= lab.shared.disk_low;
+        plan.held |= cluster.shared.disk_low;
     }
 }

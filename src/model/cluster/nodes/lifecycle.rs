@@ -26,7 +26,7 @@ pub(crate) fn on_state_change(model: &mut ModelMut, name: &NodeName, state: Node
         .view()
         .active_commands()
         .any(|c| downtime::may_stop_node(model.view(), c, name));
-    let is_test = model.shared.is_restarting_for_test();
+    let is_test = model.shared.lesson.is_restarting_for_test;
     if is_test {
         model.heartbeat_since = now;
     }

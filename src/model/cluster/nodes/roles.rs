@@ -40,15 +40,12 @@
 //! durability guarantees no longer apply.
 
 mod history;
-mod reports;
+pub(crate) mod reports;
 
 use serde::{Deserialize, Serialize};
 
 use self::history::{follow_branch, follow_history};
-use self::reports::{
-    report_divergence, report_other_system_identifier, report_role_or_timeline_change, report_rule_change,
-    report_second_primary,
-};
+use self::reports::{report_other_system_identifier, report_role_or_timeline_change, report_rule_change};
 use crate::cluster::command::{Command, PrimaryEffect};
 use crate::cluster::failover::election::PollAnswer;
 use crate::cluster::failover::handover::HandoverKind;
@@ -153,8 +150,6 @@ pub(crate) fn follow_sample(model: &mut ModelMut, name: &NodeName, previous: Opt
 
     model.record_standby_timeline(name, timeline);
     effects.extend(follow_primary(model));
-    report_divergence(model, name);
-    report_second_primary(model, name);
     effects
 }
 

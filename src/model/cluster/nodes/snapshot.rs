@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::cluster::nodes::topology::{NodePlan, Topology};
 use crate::vocabulary::text::joined;
-use crate::{Lab, Model, Node, NodeName};
+use crate::{Cluster, Model, Node, NodeName};
 
 /// The current cluster, with the changes made since it began.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct ClusterSnapshot {
     pub node_settings: BTreeMap<NodeName, BTreeMap<String, String>>,
 }
 
-impl Lab {
+impl Cluster {
     /// The current cluster, without servers that were initialised separately.
     /// A former primary counts as a standby of the new one, as it will be after its return.
     pub fn snapshot(&self) -> ClusterSnapshot {

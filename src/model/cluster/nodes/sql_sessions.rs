@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::command::CommandOrigin;
 use crate::cluster::nodes::sql_result::{SessionState, SqlResult};
-use crate::{Lab, NodeName, OpId, Shared};
+use crate::{Cluster, NodeName, OpId, Shared};
 
 /// A session that stays open between statements.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -102,7 +102,7 @@ impl Shared {
     /// Whether the lesson has seen this session close, and its current step doesn't ask for the error that closed it.
     pub(crate) fn has_lesson_accepted_end_of(&self, name: &NodeName) -> bool {
         let is_end_seen = self.sessions.get(name).is_some_and(|session| session.is_end_seen);
-        is_end_seen && self.script.is_some() && !self.expects_sql_error()
+        is_end_seen && self.lesson.is_playing && !self.lesson.expects_sql_error
     }
 
     /// Records that an idle session was disconnected, and returns its node. None if it was closed already, or if a new
@@ -126,7 +126,7 @@ impl Shared {
     }
 }
 
-impl Lab {
+impl Cluster {
     /// Marks idle sessions on servers that are down as closed.
     pub(crate) fn close_dead_sessions(&mut self) {
         let is_up = |name: &NodeName| {

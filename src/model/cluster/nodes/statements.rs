@@ -249,7 +249,7 @@ impl Model<'_> {
             let last = &statements[index];
             let transaction = &mut count.latest[position];
             transaction.is_acknowledged = matches!(last.state, StatementState::Answered(_));
-            if !self.shared.hides_statement(last) {
+            if !self.shared.lesson.hides_statement(last) {
                 let earlier = statements.range(..=index).rev();
                 transaction.statement = Some(join_transaction(earlier.filter(|other| other.has_session_of(last))));
             }

@@ -6,7 +6,7 @@ use crate::cluster::log::logged_errors::LoggedError;
 use crate::cluster::nodes::sample::{Role, Sample};
 use crate::cluster::nodes::setup::SampledSubscription;
 use crate::cluster::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
-use crate::{Lab, Model, ModelMut, Node, NodeName, Op, Stamp};
+use crate::{Cluster, Model, ModelMut, Node, NodeName, Op, Stamp};
 
 /// A subscription counts as failing for this long after an error: by default PostgreSQL tries again after five seconds.
 const FAILING_MS: u64 = 7_000;
@@ -21,7 +21,7 @@ impl SampledSubscription {
     }
 }
 
-impl Lab {
+impl Cluster {
     /// Each subscription that the lab didn't plan: "the subscription shop on b".
     pub fn describe_unplanned_subscriptions(&self) -> Vec<String> {
         let mut all = Vec::new();
@@ -91,18 +91,18 @@ impl<'a> Model<'a> {
 
 /// The unplanned subscriptions from one group to another, as the screen draws them. A pair of groups has one arrow in
 /// each direction: that of its planned subscription, else of its worst unplanned one.
-pub(crate) fn unplanned_status(lab: &Lab) -> Vec<SubscriptionStatus> {
+pub(crate) fn unplanned_status(cluster: &Cluster) -> Vec<SubscriptionStatus> {
     let mut all = Vec::new();
-    for group in lab.iter().filter(|group| group.group_name.is_some()) {
+    for group in cluster.iter().filter(|group| group.group_name.is_some()) {
         let Some(node) = group.primary_node() else { continue };
         all.extend(
             group
                 .unplanned_subscriptions(node)
-                .filter_map(|row| status_of(lab, group, node, row)),
+                .filter_map(|row| status_of(cluster, group, node, row)),
         );
     }
 
-    let planned = &lab.shared.subscriptions;
+    let planned = &cluster.shared.subscriptions;
     all.retain(|one| !planned.iter().any(|plan| plan.from == one.from && plan.to == one.to));
     all.sort_by_key(|one| (one.from.clone(), one.to.clone(), one.state.is_healthy()));
     all.dedup_by_key(|one| (one.from.clone(), one.to.clone()));
@@ -111,14 +111,14 @@ pub(crate) fn unplanned_status(lab: &Lab) -> Vec<SubscriptionStatus> {
 
 /// The status of an unplanned subscription of `node`; None unless the publisher is a node of another group. The
 /// heartbeat may not be published, so the lag is unknown.
-fn status_of(lab: &Lab, target: Model, node: &Node, row: &SampledSubscription) -> Option<SubscriptionStatus> {
+fn status_of(cluster: &Cluster, target: Model, node: &Node, row: &SampledSubscription) -> Option<SubscriptionStatus> {
     let publisher = row.publisher.node.as_ref()?;
-    let source_number = lab.group_index_of_node(publisher)?;
+    let source_number = cluster.group_index_of_node(publisher)?;
     if source_number == target.number {
         return None;
     }
 
-    let source = lab.group_at(source_number);
+    let source = cluster.group_at(source_number);
     let publisher_is_down = source.node(publisher).is_some_and(Node::is_down);
     let failed_at = node.reported.subscription_errors.get(&row.key()).copied();
     let state = target.subscription_state(node, row);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::messages::Effect;
 use crate::vocabulary::sql::{TokenKind, is_word_byte, tokens};
 use crate::vocabulary::text::joined;
-use crate::{Lab, Node, NodeName, OpId, Stamp};
+use crate::{Cluster, Node, NodeName, OpId, Stamp};
 
 pub mod comparison;
 
@@ -177,14 +177,14 @@ pub fn row_text(values: &[Option<String>]) -> String {
 }
 
 /// Stores changed answers, unless their query is no longer watched.
-pub(crate) fn on_answers(lab: &mut Lab, id: OpId, answers: Vec<(NodeName, WatchAnswer)>) -> Vec<Effect> {
-    let Some(watch) = lab.shared.watch.as_mut().filter(|watch| watch.id == id) else {
+pub(crate) fn on_answers(cluster: &mut Cluster, id: OpId, answers: Vec<(NodeName, WatchAnswer)>) -> Vec<Effect> {
+    let Some(watch) = cluster.shared.watch.as_mut().filter(|watch| watch.id == id) else {
         return Vec::new();
     };
-    watch.record(lab.shared.now, answers);
+    watch.record(cluster.shared.now, answers);
 
     // An answer that waited in the queue makes the last reading seem later than it was.
-    for node in lab.groups.iter().flat_map(|group| &group.nodes) {
+    for node in cluster.groups.iter().flat_map(|group| &group.nodes) {
         if node.is_down()
             && let Some(server) = watch.servers.get_mut(&node.name)
         {

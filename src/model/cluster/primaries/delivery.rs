@@ -10,7 +10,7 @@ use crate::cluster::nodes::sample::SlotRow;
 use crate::cluster::primaries::subscriptions::SubscriptionStatus;
 use crate::cluster::work::ledger::{WriteIds, ids_union};
 use crate::cluster::work::other_writers::WAL_WRITER_MS;
-use crate::{Lab, Lsn, Model, Node, NodeName, Stamp};
+use crate::{Cluster, Lsn, Model, Node, NodeName, Stamp};
 
 /// How far a subscription has come in the WAL of its current publisher.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,23 +67,28 @@ impl Delivery {
 }
 
 /// Updates all deliveries from the publishers' last samples.
-pub(crate) fn follow_deliveries(lab: &mut Lab) {
-    let mut earlier = std::mem::take(&mut lab.shared.deliveries);
-    for index in 0..lab.shared.subscriptions.len() {
-        let plan = &lab.shared.subscriptions[index];
+pub(crate) fn follow_deliveries(cluster: &mut Cluster) {
+    let mut earlier = std::mem::take(&mut cluster.shared.deliveries);
+    for index in 0..cluster.shared.subscriptions.len() {
+        let plan = &cluster.shared.subscriptions[index];
         let name = plan.name();
-        if let Some(from) = lab.group_index_by_name(&plan.from)
-            && let Some(to) = lab.group_index_by_name(&plan.to)
-            && let Some(delivery) = follow_delivery(lab, &name, [from, to], earlier.remove(&name))
+        if let Some(from) = cluster.group_index_by_name(&plan.from)
+            && let Some(to) = cluster.group_index_by_name(&plan.to)
+            && let Some(delivery) = follow_delivery(cluster, &name, [from, to], earlier.remove(&name))
         {
-            lab.shared.deliveries.insert(name, delivery);
+            cluster.shared.deliveries.insert(name, delivery);
         }
     }
 }
 
 /// Adds the newly confirmed rows to the subscriber's writes. None while the publishing group's primary has no such slot.
-fn follow_delivery(lab: &mut Lab, name: &str, [from, to]: [usize; 2], earlier: Option<Delivery>) -> Option<Delivery> {
-    let source = lab.group_at(from);
+fn follow_delivery(
+    cluster: &mut Cluster,
+    name: &str,
+    [from, to]: [usize; 2],
+    earlier: Option<Delivery>,
+) -> Option<Delivery> {
+    let source = cluster.group_at(from);
     let publisher = source.group.primary_node().filter(|node| node.is_primary())?;
     let confirmed = slot_named(publisher, name)?.confirmed?;
     let Some(mut delivery) = earlier.filter(|delivery| delivery.publisher == publisher.name) else {
@@ -101,7 +106,7 @@ fn follow_delivery(lab: &mut Lab, name: &str, [from, to]: [usize; 2], earlier: O
     if confirmed > before {
         let rows = source.ledger.acked_wal.own_writes_between(before, confirmed);
         let may_have_other_rows = source.ledger.acked_wal.has_local_uncounted_writes_after(before);
-        lab.groups[to]
+        cluster.groups[to]
             .ledger
             .acked_wal
             .record_incoming(rows, may_have_other_rows);

@@ -180,7 +180,7 @@ impl Shared {
             sides: check.sides.clone(),
             pair,
             // A lesson may join two groups without their earlier rows on purpose.
-            includes_clients_rows: check.has_parted && self.script.is_none(),
+            includes_clients_rows: check.has_parted && !self.lesson.is_playing,
         })
     }
 
@@ -268,7 +268,7 @@ impl Shared {
         });
 
         // A lesson decides when its differences are listed.
-        if self.script.is_some() {
+        if self.lesson.is_playing {
             return;
         }
         let known = self

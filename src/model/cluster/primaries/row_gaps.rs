@@ -13,7 +13,7 @@ use crate::cluster::primaries::shared_rows::{ALL_TABLES, DiffResult, ITEMS};
 use crate::cluster::work::ledger::{WriteIds, count, ids_difference, ids_intersection};
 use crate::cluster::work::verdict::Verification;
 use crate::vocabulary::text::count_with_noun;
-use crate::{Lab, Model, ModelMut, NodeName, Shared, Stamp};
+use crate::{Cluster, Model, ModelMut, NodeName, Shared, Stamp};
 
 /// A known or possible difference between the primaries of two groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -237,13 +237,13 @@ fn undelivered_rows(holder: Model, other: Model) -> Option<UndeliveredRows> {
 }
 
 /// Compares two groups that a `verify` has just read, and adds the result to both verdicts.
-pub(super) fn record_reading(lab: &mut Lab, mut names: [&GroupName; 2]) {
+pub(super) fn record_reading(cluster: &mut Cluster, mut names: [&GroupName; 2]) {
     // The advice mustn't depend on which group was read first.
     names.sort();
-    let [Some(first), Some(second)] = names.map(|name| lab.group_index_by_name(name)) else {
+    let [Some(first), Some(second)] = names.map(|name| cluster.group_index_by_name(name)) else {
         return;
     };
-    let [a, b] = [first, second].map(|number| lab.group_at(number));
+    let [a, b] = [first, second].map(|number| cluster.group_at(number));
     let (Some(on_a), Some(on_b)) = (undelivered_rows(b, a), undelivered_rows(a, b)) else {
         return;
     };
@@ -252,7 +252,7 @@ pub(super) fn record_reading(lab: &mut Lab, mut names: [&GroupName; 2]) {
 
     let has_hidden_rows = a.has_long_waits() || b.has_long_waits();
 
-    let shared = &mut lab.shared;
+    let shared = &mut cluster.shared;
     let missing = [on_a.rows, on_b.rows];
     let gap = match shared.take_gap(names) {
         Some(gap) if gap.diff.is_some() => Some(gap),
@@ -278,7 +278,7 @@ pub(super) fn record_reading(lab: &mut Lab, mut names: [&GroupName; 2]) {
         shared.log(EntryKind::Subscription, Tone::Warn, text);
     }
     for number in [first, second] {
-        if let Some(verification) = &mut lab.groups[number].verification {
+        if let Some(verification) = &mut cluster.groups[number].verification {
             verification.undelivered.extend_from_slice(&undelivered);
             verification.primaries_may_differ |= may_differ;
         }

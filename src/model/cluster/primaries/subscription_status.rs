@@ -11,7 +11,7 @@ use crate::cluster::primaries::subscriptions::{SubscriptionState as State, Subsc
 use crate::cluster::replication::status::HEARTBEAT_WARMUP_MS;
 use crate::cluster::work::ledger::{count, ids_difference, ids_union};
 use crate::vocabulary::text::count_with_noun;
-use crate::{Lab, LabStage, Model, ModelMut, Node, Op, Stamp};
+use crate::{Cluster, LabStage, Model, ModelMut, Node, Op, Stamp};
 
 /// A heartbeat older than this plus the round trip is late: there are ten beats and four samples per second.
 const LATE_US: u64 = 1_000_000;
@@ -28,50 +28,51 @@ const NO_ROW: [&str; 3] = ["update_missing", "delete_missing", "update_deleted"]
 const ORIGIN_DIFFERS: [&str; 2] = ["update_origin_differs", "delete_origin_differs"];
 
 /// Updates all subscriptions.
-pub(crate) fn refresh_subscriptions(lab: &mut Lab) {
-    lab.shared.primaries = lab
+pub(crate) fn refresh_subscriptions(cluster: &mut Cluster) {
+    cluster.shared.primaries = cluster
         .iter()
         .filter_map(|group| group.group_name.clone().zip(group.primary.clone()))
         .collect();
-    lab.shared.unplanned_status = subscribers::unplanned_status(lab);
-    if lab.shared.subscriptions.is_empty() || lab.shared.is_resetting() {
+    cluster.shared.unplanned_status = subscribers::unplanned_status(cluster);
+    if cluster.shared.subscriptions.is_empty() || cluster.shared.is_resetting() {
         return;
     }
 
-    let statuses: Vec<_> = lab
+    let statuses: Vec<_> = cluster
         .shared
         .subscriptions
         .iter()
-        .filter_map(|plan| status_of(lab, plan))
+        .filter_map(|plan| status_of(cluster, plan))
         .collect();
 
-    if lab.shared.stage == LabStage::Live {
-        report_new_readings(lab, &statuses);
+    if cluster.shared.stage == LabStage::Live {
+        report_new_readings(cluster, &statuses);
     }
 
-    lab.shared.subscription_status = statuses;
+    cluster.shared.subscription_status = statuses;
 }
 
-fn last_status<'a>(lab: &'a Lab, from: &GroupName, to: &GroupName) -> Option<&'a SubscriptionStatus> {
-    lab.shared
+fn last_status<'a>(cluster: &'a Cluster, from: &GroupName, to: &GroupName) -> Option<&'a SubscriptionStatus> {
+    cluster
+        .shared
         .subscription_status
         .iter()
         .find(|status| status.from == *from && status.to == *to)
 }
 
 /// Reports what a new `verify` has found: first the writes in transit, and then those that will never arrive.
-fn report_new_readings(lab: &mut Lab, statuses: &[SubscriptionStatus]) {
+fn report_new_readings(cluster: &mut Cluster, statuses: &[SubscriptionStatus]) {
     let mut pairs = Vec::new();
     for status in statuses {
         let SubscriptionStatus { from, to, missing, .. } = status;
-        if missing.is_none() || last_status(lab, from, to).is_none_or(|old| old.missing == *missing) {
+        if missing.is_none() || last_status(cluster, from, to).is_none_or(|old| old.missing == *missing) {
             continue;
         }
 
-        if let Some(writes @ 1..) = count_writes_in_transit(lab, status) {
+        if let Some(writes @ 1..) = count_writes_in_transit(cluster, status) {
             let writes = count_with_noun(writes, "acknowledged write");
             let text = format!("{writes} from {from} had not yet reached {to} when {to} was read");
-            lab.shared.log(EntryKind::Subscription, Tone::Warn, text);
+            cluster.shared.log(EntryKind::Subscription, Tone::Warn, text);
         }
         if !pairs.contains(&[to, from]) {
             pairs.push([from, to]);
@@ -79,13 +80,13 @@ fn report_new_readings(lab: &mut Lab, statuses: &[SubscriptionStatus]) {
     }
 
     for pair in pairs {
-        row_gaps::record_reading(lab, pair);
+        row_gaps::record_reading(cluster, pair);
     }
 }
 
-fn count_writes_in_transit(lab: &Lab, status: &SubscriptionStatus) -> Option<u64> {
-    let from = lab.group_at(lab.group_index_by_name(&status.from)?);
-    let to = lab.group_at(lab.group_index_by_name(&status.to)?);
+fn count_writes_in_transit(cluster: &Cluster, status: &SubscriptionStatus) -> Option<u64> {
+    let from = cluster.group_at(cluster.group_index_by_name(&status.from)?);
+    let to = cluster.group_at(cluster.group_index_by_name(&status.to)?);
     let sent = from.verification.as_ref()?;
     let absent = ids_difference(&sent.acked, &to.verification.as_ref()?.foreign);
     let gone = ids_union(&sent.lost_ids, &row_gaps::skipped_writes(from, to).unwrap_or_default());
@@ -159,16 +160,16 @@ fn has_switched_over(group: Model) -> bool {
 
 /// The present status of a planned subscription, from the subscriber's last sample and its log. None while a group has
 /// no primary, or the subscriber is unknown.
-fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
-    let now = lab.shared.now;
-    let old = last_status(lab, &plan.from, &plan.to);
+fn status_of(cluster: &Cluster, plan: &Subscription) -> Option<SubscriptionStatus> {
+    let now = cluster.shared.now;
+    let old = last_status(cluster, &plan.from, &plan.to);
     let primaries = (
-        lab.shared.primaries.get(&plan.from)?,
-        lab.shared.primaries.get(&plan.to)?,
+        cluster.shared.primaries.get(&plan.from)?,
+        cluster.shared.primaries.get(&plan.to)?,
     );
     let (publisher, subscriber) = old.map_or(primaries, |old| (&old.publisher, &old.subscriber));
-    let source = lab.group_at(lab.group_index_by_name(&plan.from)?);
-    let target = lab.group_at(lab.group_index_of_node(subscriber)?);
+    let source = cluster.group_at(cluster.group_index_by_name(&plan.from)?);
+    let target = cluster.group_at(cluster.group_index_of_node(subscriber)?);
     let node = target.node(subscriber)?;
 
     // A sample from before the node went away, or before replab was stalled, says nothing about now.
@@ -221,7 +222,7 @@ fn status_of(lab: &Lab, plan: &Subscription) -> Option<SubscriptionStatus> {
     let is_connecting = row.is_some_and(|row| row.is_connecting);
     let is_restarting = (has_recent_error || is_connecting) && !source.heartbeat;
 
-    let late_us = LATE_US + lab.shared.regions.node_round_trip_us(publisher, subscriber);
+    let late_us = LATE_US + cluster.shared.regions.node_round_trip_us(publisher, subscriber);
     let state = match (row, age_us) {
         _ if seen.is_none() => State::Unseen,
         (None, _) => State::Missing,

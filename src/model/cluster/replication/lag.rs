@@ -4,7 +4,7 @@
 use crate::cluster::failover::primary_change::PrimaryChange;
 use crate::cluster::primaries::subscriptions::SubscriptionState;
 use crate::cluster::replication::status::{LinkStatus, StandbyStatus};
-use crate::{Group, Lab, Lsn, Model, Node};
+use crate::{Cluster, Group, Lsn, Model, Node};
 
 /// Up to five heartbeats of 200 bytes may be in transit to a standby that is up to date.
 const HEARTBEATS_IN_TRANSIT_BYTES: u64 = 1_024;
@@ -30,7 +30,7 @@ impl LargestLag {
     }
 }
 
-impl Lab {
+impl Cluster {
     /// The largest lag of all groups. One whose primary doesn't respond has none, so it only counts if no other has one.
     pub fn largest_lag(&self) -> LargestLag {
         let has_primary = |model: &Model| model.primary_node().is_some_and(Node::is_responding);

@@ -12,6 +12,7 @@ use crate::cluster::failover::primary_change::PrimaryChange;
 use crate::cluster::failover::wal_counts::WalCounts;
 use crate::cluster::failover::{downtime, lineage};
 use crate::cluster::fault_log::FaultSpan;
+use crate::cluster::incident::IncidentLog;
 use crate::cluster::network::links::{self, LinkEnd};
 use crate::cluster::nodes::roles::SeenPromotion;
 use crate::cluster::nodes::sample::NodeState;
@@ -26,7 +27,6 @@ use crate::cluster::work::history::ChartHistory;
 use crate::cluster::work::ledger::Ledger;
 use crate::cluster::work::verdict::Verification;
 use crate::cluster::work::{durability_guarantee, readers};
-use crate::diagnosis::incident::IncidentLog;
 use crate::{LabStage, Lsn, Model, ModelMut, Node, NodeName, OpId, Stamp, Writer};
 
 /// A replication group: the nodes that share one WAL history, and their clients.

@@ -6,7 +6,7 @@ use crate::cluster::failover::detector::Detector;
 use crate::cluster::failover::handover::Timeline;
 use crate::cluster::failover::wal_counts::WalCounts;
 use crate::cluster::journal::{EntryKind, Tone};
-use crate::cluster::messages::{Effect, LabConfig, OpOutput};
+use crate::cluster::messages::{Effect, OpOutput, WriterPlan};
 use crate::cluster::network::links::Links;
 use crate::cluster::network::regions::Regions;
 use crate::cluster::nodes::sample::NodeState;
@@ -18,39 +18,31 @@ use crate::cluster::work::client_log::ClientLog;
 use crate::cluster::work::durability_guarantee::RuleCoverage;
 use crate::cluster::work::ledger::Ledger;
 use crate::cluster::work::other_writers::Authors;
-use crate::{Lab, LabStage, ModelMut, Node, Writer};
+use crate::cluster::work::readers::ReaderPlan;
+use crate::{Cluster, LabStage, ModelMut, Node, Writer};
 
-/// Sets up the groups and starts bring-up.
-pub(crate) fn start_bring_up(lab: &mut Lab, config: LabConfig) -> Vec<Effect> {
-    lab.init_groups(config.topology.groups());
-    lab.shared.old_rules = config.old_rules.unwrap_or_default();
-    lab.shared.lab = config.lab;
-    lab.shared.runtime = config.runtime;
-    lab.shared.source = config.source;
-    lab.shared.read_only = config.read_only;
-    lab.shared.script = config.script;
-    lab.shared.disk_floor = config.disk_floor;
-    lab.shared.dumps.directory = config.dump_directory;
-    lab.shared.topology = config.topology;
+/// Sets up the groups of `Shared::topology` with these clients, and starts bring-up.
+pub(crate) fn start_bring_up(cluster: &mut Cluster, writer: WriterPlan, readers: Option<&ReaderPlan>) -> Vec<Effect> {
+    cluster.init_groups(cluster.shared.topology.groups());
     let writer = Writer {
-        first: config.writer.clone(),
-        plan: config.writer,
+        first: writer.clone(),
+        plan: writer,
         follows: true,
         ..Writer::default()
     };
 
-    lab.for_each_group(|model| {
+    cluster.for_each_group(|model| {
         model.heartbeat = true;
         model.writer = writer.clone();
-        model.readers.first.clone_from(&config.readers);
-        model.readers.plan.clone_from(&config.readers);
+        model.readers.first = readers.cloned();
+        model.readers.plan = readers.cloned();
         model.reset_to_topology();
         model.reset_patroni();
         Vec::new()
     });
-    let id = lab.shared.next_op_id();
-    lab.nth_mut(0).register_op(id, None, CommandOrigin::Lab);
-    vec![Effect::Run(id, Action::BringUp(lab.shared.topology.clone()))]
+    let id = cluster.shared.next_op_id();
+    cluster.nth_mut(0).register_op(id, None, CommandOrigin::Lab);
+    vec![Effect::Run(id, Action::BringUp(cluster.shared.topology.clone()))]
 }
 
 impl ModelMut<'_> {

@@ -1,4 +1,4 @@
-//! A lab: its groups, and what they have in common ([`Shared`]). A group is the nodes of one history: a primary with
+//! A cluster: its groups, and what they have in common ([`Shared`]). A group is the nodes of one history: a primary with
 //! its standbys, a rule, clients and a ledger.
 
 use std::ops::{Deref, DerefMut, RangeInclusive};
@@ -29,10 +29,10 @@ impl Group {
     }
 }
 
-/// A lab: what all its groups have in common, and the groups.
+/// All the servers of a lab: the groups, and what they have in common.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Lab {
-    /// Time, engine, links, operations, journal and lesson.
+pub struct Cluster {
+    /// Time, engine, links, operations and journal.
     pub shared: Shared,
     /// At least one, in the topology's order.
     pub groups: Vec<Group>,
@@ -64,13 +64,13 @@ impl ModelMut<'_> {
     }
 }
 
-impl Default for Lab {
+impl Default for Cluster {
     fn default() -> Self {
         Group::default().into()
     }
 }
 
-impl From<Group> for Lab {
+impl From<Group> for Cluster {
     fn from(group: Group) -> Self {
         Self {
             shared: Shared::default(),
@@ -79,7 +79,7 @@ impl From<Group> for Lab {
     }
 }
 
-impl Lab {
+impl Cluster {
     /// All groups, in the topology's order.
     pub fn iter(&self) -> impl Iterator<Item = Model<'_>> {
         self.groups.iter().map(|group| Model {

@@ -1,4 +1,4 @@
-//! What all groups of a lab have in common: time, engine, links, operations, journal and lesson.
+//! What all groups of a lab have in common: time, engine, links, operations and journal.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::command::CommandOrigin;
 use crate::cluster::decisions::Decisions;
 use crate::cluster::journal::Journal;
+use crate::cluster::lesson_policy::LessonPolicy;
 use crate::cluster::messages::Platform;
 use crate::cluster::network::links::{Links, Traffic};
 use crate::cluster::network::regions::Regions;
@@ -32,7 +33,6 @@ use crate::cluster::work::marked_write::MarkedWrite;
 use crate::cluster::work::other_writers::OtherWriters;
 use crate::cluster::work::shop::ShopActivity;
 use crate::cluster::work::trace::CommitTrace;
-use crate::lessons::script::Script;
 use crate::{Fault, NodeName, Op, OpId, Stamp};
 
 /// Whether the lab starts, runs, or has failed.
@@ -169,10 +169,7 @@ pub struct Shared {
     /// The number of the next operation.
     pub next_op: u64,
     pub journal: Journal,
-    /// The lesson, if one plays.
-    pub script: Option<Script>,
-    /// A lesson that was left and can be resumed.
-    pub suspended_script: Option<Script>,
+    pub lesson: LessonPolicy,
 }
 
 impl Shared {

@@ -3,7 +3,7 @@
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::messages::{Effect, WriterPlan};
 use crate::vocabulary::text::count_with_noun;
-use crate::{Lab, LabStage, Model};
+use crate::{Cluster, LabStage, Model};
 
 /// Connections for the lab's own sessions, and those that PostgreSQL reserves for superusers by default.
 const RESERVED: u64 = 8;
@@ -28,9 +28,9 @@ pub(crate) fn writer_plan_in_effect(effect: &mut Effect) -> Option<(usize, &mut 
 }
 
 /// Notifies the writer if the number of clients without a connection has changed, and reports it.
-pub(crate) fn limit_clients(lab: &mut Lab) -> Vec<Effect> {
-    let is_live = lab.shared.stage == LabStage::Live;
-    lab.for_each_group(|model| {
+pub(crate) fn limit_clients(cluster: &mut Cluster) -> Vec<Effect> {
+    let is_live = cluster.shared.stage == LabStage::Live;
+    cluster.for_each_group(|model| {
 if !is_live {
 return Vec::new();
 }

@@ -207,7 +207,7 @@ impl CommitCost {
 pub(crate) fn record_sample(model: &mut ModelMut, previous_at: Stamp) {
     let view = model.view();
     // A lesson has measurements of its own.
-    let is_comparable = view.shared.script.is_none() && !has_other_command_since(view, previous_at);
+    let is_comparable = !view.shared.lesson.is_playing && !has_other_command_since(view, previous_at);
     if is_comparable && let Some(setup) = Setup::of(view) {
         let sample = if view.has_blocked_commits() {
             Some(Latency::Blocked)

@@ -27,7 +27,7 @@ pub struct Crash {
 impl ModelMut<'_> {
     /// Call this when a server logs the start of a crash recovery.
     pub(crate) fn record_crash(&mut self, name: &NodeName) {
-        if self.primary.as_ref() != Some(name) || self.shared.script.is_some() {
+        if self.primary.as_ref() != Some(name) || self.shared.lesson.is_playing {
             return;
         }
         let Some(node) = self.node(name) else { return };

@@ -122,7 +122,7 @@ impl Shared {
     pub fn next_dump_file(&self, node: &NodeName) -> Option<DumpFile> {
         let directory = self.dumps.directory.as_ref()?;
         let number = self.dumps.saved.iter().filter(|(saved, _)| saved == node).count() + 1;
-        let has_only_lessons_rows = self.lesson().is_some() && self.other_writers.authors < Authors::User;
+        let has_only_lessons_rows = self.lesson.is_loaded && self.other_writers.authors < Authors::User;
         let is_temporary = directory.is_throwaway || has_only_lessons_rows;
         let path = if is_temporary {
             format!("{}/{node}-{number}.sql", self.temporary_dump_directory()?)

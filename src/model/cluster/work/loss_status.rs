@@ -26,7 +26,7 @@ pub use self::change::{ChangeLoss, ClientLoss, LostWork};
 pub use self::pair::{DifferingRows, PairLoss};
 use crate::cluster::failover::primary_change::ChangeKind;
 use crate::vocabulary::terms::worded;
-use crate::{Lab, Model, NodeName};
+use crate::{Cluster, Model, NodeName};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Loss<T> {
@@ -105,7 +105,7 @@ pub struct LossStatus {
     pub summary: String,
 }
 
-impl Lab {
+impl Cluster {
     /// The changes of the primary, oldest first, and then the pairs. A lesson may leave some out.
     pub fn loss_statuses(&self) -> Vec<LossStatus> {
         let mut all: Vec<LossStatus> = self.iter().flat_map(Model::loss_statuses_of_changes).collect();

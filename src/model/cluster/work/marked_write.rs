@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::messages::Effect;
 use crate::cluster::work::ledger::WriteIds;
-use crate::{Lab, Lsn, Model, ModelMut, Node, NodeName, Stamp, WriteId};
+use crate::{Cluster, Lsn, Model, ModelMut, Node, NodeName, Stamp, WriteId};
 
 /// The mark stays for this long once all servers give the same answer, unless a lesson's text is about it.
 const LINGER_MS: u64 = 15_000;
@@ -78,12 +78,15 @@ impl MarkedWrite {
         self.is_acknowledged(model) && model.primary_node().is_some_and(lacks_it)
     }
 
-    fn is_over(&self, lab: &Lab) -> bool {
-        let mut nodes = lab.groups.iter().flat_map(|group| &group.nodes);
+    fn is_over(&self, cluster: &Cluster) -> bool {
+        let mut nodes = cluster.groups.iter().flat_map(|group| &group.nodes);
         let first = self.answers.values().next();
         let all_agree = nodes.all(|node| first.is_some() && self.answers.get(&node.name) == first);
-        let has_lingered = lab.shared.now.ms_since(self.answers_changed_at) >= LINGER_MS;
-        all_agree && has_lingered && !lab.shared.is_about_own_row() && !self.is_pending(lab.group_at(self.group))
+        let has_lingered = cluster.shared.now.ms_since(self.answers_changed_at) >= LINGER_MS;
+        all_agree
+            && has_lingered
+            && !cluster.shared.lesson.is_about_own_row
+            && !self.is_pending(cluster.group_at(self.group))
     }
 }
 
@@ -91,7 +94,7 @@ impl Model<'_> {
     /// Whether the next single write can be marked. The previous one keeps its mark until its commit returns.
     pub(crate) fn can_mark_write(self) -> bool {
         let is_waiting = |marked: &MarkedWrite| marked.group == self.number && marked.is_pending(self);
-        self.shared.marks_writes() && !self.shared.marked_write.as_ref().is_some_and(is_waiting)
+        !self.shared.lesson.leaves_writes_unmarked && !self.shared.marked_write.as_ref().is_some_and(is_waiting)
     }
 }
 
@@ -117,9 +120,9 @@ pub(crate) fn on_sent(model: &mut ModelMut, id: WriteId) -> Vec<Effect> {
 }
 
 /// Stores whether a server has found the write; None if it has stopped answering.
-pub(crate) fn on_answer(lab: &mut Lab, id: WriteId, node: NodeName, is_found: Option<bool>) -> Vec<Effect> {
-    if let Some(marked) = lab.shared.marked_write.as_mut().filter(|marked| marked.id == id) {
-        marked.answers_changed_at = lab.shared.now;
+pub(crate) fn on_answer(cluster: &mut Cluster, id: WriteId, node: NodeName, is_found: Option<bool>) -> Vec<Effect> {
+    if let Some(marked) = cluster.shared.marked_write.as_mut().filter(|marked| marked.id == id) {
+        marked.answers_changed_at = cluster.shared.now;
         match is_found {
             Some(is_found) => marked.answers.insert(node, is_found),
             None => marked.answers.remove(&node),
@@ -129,21 +132,21 @@ pub(crate) fn on_answer(lab: &mut Lab, id: WriteId, node: NodeName, is_found: Op
 }
 
 /// Places the mark once a sample shows where the write is, and removes it when it has nothing more to show.
-pub(crate) fn follow(lab: &mut Lab) -> Vec<Effect> {
-    let Some(mut marked) = lab.shared.marked_write.take() else {
+pub(crate) fn follow(cluster: &mut Cluster) -> Vec<Effect> {
+    let Some(mut marked) = cluster.shared.marked_write.take() else {
         return Vec::new();
     };
-    if lab.shared.is_resetting() || marked.is_over(lab) {
+    if cluster.shared.is_resetting() || marked.is_over(cluster) {
         return vec![Effect::FindWrite(None)];
     }
 
     if !marked.is_position_sampled
-        && let Some(server) = lab.groups[marked.group].node(&marked.server)
+        && let Some(server) = cluster.groups[marked.group].node(&marked.server)
         && let Some(sample) = &server.sample
     {
         marked.position = sample.wal;
         marked.is_position_sampled = server.sample_started_at() > Some(marked.sent_at);
     }
-    lab.shared.marked_write = Some(marked);
+    cluster.shared.marked_write = Some(marked);
     Vec::new()
 }

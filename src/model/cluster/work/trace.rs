@@ -10,11 +10,6 @@ use crate::cluster::replication::sync_rule::SyncRule;
 use crate::vocabulary::terms::{CommitLevel, SyncState};
 use crate::{Lsn, NodeName, OpId, Stamp};
 
-mod report;
-mod wording;
-
-pub use report::{EventReport, TraceReport};
-
 /// The commit to trace, and the servers that its WAL should reach.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TracePlan {

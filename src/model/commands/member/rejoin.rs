@@ -1,5 +1,6 @@
 //! `rejoin`: whether a node may become a standby again, which primary it follows, and what it loses.
 
+use crate::Diagnoser;
 use crate::cluster::command::{Command, MemberCommand, RejoinMethod};
 use crate::cluster::failover::lineage::{Rejoined, RejoinedBy};
 use crate::cluster::failover::primary_change::ChangeKind;
@@ -29,7 +30,7 @@ pub(super) fn confirmation_warning(model: Model, node: &NodeName) -> String {
         Some((old, new)) => format!("{old} is down: {new} becomes the lab's primary. "),
         None => String::new(),
     };
-    let discard = model
+    let discard = Diagnoser(model)
         .warn_of_discard(node)
         .unwrap_or_else(|| "It has no committed transaction that the primary lacks.".to_owned());
     format!(
@@ -40,7 +41,7 @@ pub(super) fn confirmation_warning(model: Model, node: &NodeName) -> String {
 
 /// The lab's primary and the one that replaces it, if a rejoining server follows another one.
 fn old_and_replacement_primary(model: Model) -> Option<(NodeName, NodeName)> {
-    let new = &model.primary_to_follow()?.name;
+    let new = &Diagnoser(model).primary_to_follow()?.name;
     let old = model.primary.as_ref()?;
     (old != new).then(|| (old.clone(), new.clone()))
 }
@@ -66,7 +67,7 @@ pub(super) fn validate_rejoin(model: Model, name: &NodeName, method: Option<Rejo
     let node = require_node(model, name)?;
     require_no_pending_start(model, name)?;
 
-    let primary = model
+    let primary = Diagnoser(model)
         .primary_to_follow()
         .ok_or("there is no primary to follow; promote a standby first")?;
     if primary.name == *name {
@@ -82,7 +83,7 @@ pub(super) fn validate_rejoin(model: Model, name: &NodeName, method: Option<Rejo
             (_, Some(rival)) => {
                 format!("several other primaries are running besides {name}: `fence {rival}`, or another one, first")
             }
-            _ if model.repairs().is_some() => {
+            _ if Diagnoser(model).repairs().is_some() => {
                 format!("{name} was the last primary, and another server has commits of its own; ask `why` first")
             }
             _ => format!("{name} was the last primary: `start {name}`, or promote a standby first"),
@@ -145,9 +146,9 @@ pub(super) fn validate_rejoin(model: Model, name: &NodeName, method: Option<Rejo
         ];
         let is_of_no_use = matches!(finding.symptom, Symptom::NoLogin | Symptom::FollowsRival)
             && !model.shared.has_old_rule(OldRule::StreamingStandbyCannotRejoin);
-        (OF_REPLICATION.contains(&finding.symptom) || is_of_no_use) && model.needs_badge(finding)
+        (OF_REPLICATION.contains(&finding.symptom) || is_of_no_use) && Diagnoser(model).needs_badge(finding)
     };
-    let is_broken = model.findings_of(node).iter().any(breaks_it);
+    let is_broken = Diagnoser(model).findings_of(node).iter().any(breaks_it);
     // A standby that is past the fork may stream for a moment before PostgreSQL notices.
     let own = model.transactions_only_on(node, primary);
     let has_diverged = model.has_other_history_than_primary(node) || own.is_some_and(|own| own.transactions > 0);

@@ -16,6 +16,7 @@ use crate::cluster::replication::sync_rule::SyncRule;
 use crate::commands::checks::{require_no_handover, require_no_pending_start, require_node, require_running};
 use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
 use crate::commands::role_changes;
+use crate::diagnosis::repairs::saving::after_dump_of;
 use crate::vocabulary::text::shell_quote_if_needed;
 use crate::{Model, ModelMut, NodeName, Op, OpId};
 
@@ -33,42 +34,40 @@ pub(crate) enum ManagedCommand {
     Refused(String),
 }
 
-impl Command {
-    /// Why a lab under Patroni refuses it, whatever state that is in.
-    pub fn why_patroni_refuses(&self) -> Option<String> {
-        if let ManagedCommand::Refused(why) = self.under_patroni()? {
-            Some(why)
-        } else {
-            None
-        }
+/// Why a lab under Patroni refuses it, whatever state that is in.
+pub fn why_patroni_refuses(command: &Command) -> Option<String> {
+    if let ManagedCommand::Refused(why) = under_patroni(&command)? {
+        Some(why)
+    } else {
+        None
     }
+}
 
-    /// None if it works as in any other lab.
-    pub(crate) fn under_patroni(&self) -> Option<ManagedCommand> {
-        let refused = |why: &str| Some(ManagedCommand::Refused(why.to_owned()));
-        match self {
-            Self::Node(command) => node_command(command),
-            Self::Handover(command) => Some(handover_command(command)),
-            Self::Member(command) => Some(member_command(command)),
-            Self::Rule(RuleCommand::Sync(rule)) => Some(ManagedCommand::Sync(rule.clone())),
-            Self::Restore(_)
-            | Self::Archive(_)
-            | Self::SharedRows(_)
-            | Self::Subscriptions(_)
-            | Self::Region(_)
-            | Self::Compare(_)
-            | Self::Exam(_) => refused("a lab under Patroni can't do that; `replab up` starts one that can"),
-            Self::Aimed(aimed) => aimed.command().under_patroni(),
-            Self::Rule(_)
-            | Self::Workload(_)
-            | Self::Link(_)
-            | Self::Watch(_)
-            | Self::Trace(_)
-            | Self::Shell(_)
-            | Self::Why(_)
-            | Self::Patroni(_)
-            | Self::Lab(_) => None,
-        }
+/// None if it works as in any other lab.
+pub(crate) fn under_patroni(command: &Command) -> Option<ManagedCommand> {
+    let refused = |why: &str| Some(ManagedCommand::Refused(why.to_owned()));
+    match command {
+        Command::Node(command) => node_command(command),
+        Command::Handover(command) => Some(handover_command(command)),
+        Command::Member(command) => Some(member_command(command)),
+        Command::Rule(RuleCommand::Sync(rule)) => Some(ManagedCommand::Sync(rule.clone())),
+        Command::Restore(_)
+        | Command::Archive(_)
+        | Command::SharedRows(_)
+        | Command::Subscriptions(_)
+        | Command::Region(_)
+        | Command::Compare(_)
+        | Command::Exam(_) => refused("a lab under Patroni can't do that; `replab up` starts one that can"),
+        Command::Aimed(aimed) => under_patroni(&aimed.command()),
+        Command::Rule(_)
+        | Command::Workload(_)
+        | Command::Link(_)
+        | Command::Watch(_)
+        | Command::Trace(_)
+        | Command::Shell(_)
+        | Command::Why(_)
+        | Command::Patroni(_)
+        | Command::Lab(_) => None,
     }
 }
 
@@ -283,7 +282,7 @@ impl CommandHandler for ManagedCommand {
         let action = Action::Patroni(self.action(model.view())?);
         Ok(Started::Work(match (self, &model.primary) {
             (Self::Switchover(_), Some(old)) => role_changes::protect_old_primary(model.view(), old, action),
-            (Self::Power(PowerAction::Start, node), _) => model.after_dump_of(node, action),
+            (Self::Power(PowerAction::Start, node), _) => after_dump_of(model, node, action),
             _ => action,
         }))
     }

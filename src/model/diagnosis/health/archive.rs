@@ -13,9 +13,9 @@ use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{ArchiveCause, Cause, Finding};
 use crate::vocabulary::text::{capitalize, count_with_noun, singular_or_plural};
-use crate::{Model, Node};
+use crate::{Diagnoser, Node};
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     pub(super) fn check_archiver(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         let mut add = |symptom, cause| found.push(Finding::new(node, symptom, cause));
         if let Some(cause) = self.why_not_archiving(node) {

@@ -13,7 +13,7 @@ use crate::diagnosis::findings::{Cause, Finding};
 use crate::vocabulary::durations::{format_delay, format_elapsed};
 use crate::vocabulary::terms::SyncState;
 use crate::vocabulary::text::{count_with_noun, format_bytes, singular_or_plural};
-use crate::{Model, Node, NodeName};
+use crate::{Diagnoser, Node, NodeName};
 
 /// A commit that has waited this long for a standby, besides the round trip, is stuck.
 const STUCK_COMMIT_MS: u64 = 3_000;
@@ -25,7 +25,7 @@ const STUCK_WRITE_MS: u64 = 5_000;
 /// Clients get errors for a moment whenever their server changes.
 const FAILING_WRITES_MS: u64 = 500;
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     pub(super) fn check_commits(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         let mut symptoms = Vec::from_iter(self.waiting_commits(node));
         let is_lock_named = matches!(symptoms[..], [(_, Cause::Lock(_))]);

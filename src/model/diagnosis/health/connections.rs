@@ -4,9 +4,9 @@ use crate::cluster::cause_name::CauseName;
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::explained;
 use crate::diagnosis::findings::{Cause, Finding};
-use crate::{Model, Node, NodeName};
+use crate::{Diagnoser, Node, NodeName};
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     pub(super) fn check_connections(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         found.extend(self.unknown_upstream(node));
         found.extend(self.bypassed_fault(node));

@@ -9,11 +9,11 @@ use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::explained;
 use crate::diagnosis::findings::{ArchiveCause, Cause, Finding, Subject};
 use crate::vocabulary::text::count_with_noun;
-use crate::{Model, Node};
+use crate::{Diagnoser, Node};
 
 const MODE_IS_OFF: &str = "archive_mode = off";
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// Adds nothing if another finding about the archive says why WAL is missing.
     pub(super) fn check_archive_coverage(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         if !self.has_archive() || found.iter().any(|finding| finding.symptom.is_about_archive()) {

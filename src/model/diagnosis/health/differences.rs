@@ -11,11 +11,11 @@ use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Finding, Subject};
 use crate::vocabulary::text::{count_with_noun, joined, singular_or_plural};
-use crate::{Model, Node, NodeName};
+use crate::{Diagnoser, Node, NodeName};
 
 const COUNT_ITEMS: &str = r#"psql -c "SELECT count(*), sum(hashtext(t::text)) FROM replab.items t""#;
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// There is one finding for each other primary, about the latest comparison with it.
     pub(super) fn check_differences(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         let mut listed = Vec::new();
@@ -98,7 +98,7 @@ impl<'a> Model<'a> {
         let Some(group) = &self.group_name else { return };
         let mut subscriptions = self.shared.subscriptions.iter();
         let is_subscribed = subscriptions.any(|plan| plan.from == *group || plan.to == *group);
-        if is_subscribed || self.shared.script.is_some() || self.primary.as_ref() != Some(&node.name) {
+        if is_subscribed || self.shared.lesson.is_playing || self.primary.as_ref() != Some(&node.name) {
             return;
         }
 
@@ -129,7 +129,7 @@ impl<'a> Model<'a> {
             .map(|(_, table)| table)
             .collect();
         let Some(first) = tables.first() else { return };
-        if self.shared.script.is_some() {
+        if self.shared.lesson.is_playing {
             return;
         }
 

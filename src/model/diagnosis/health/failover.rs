@@ -8,9 +8,9 @@ use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Cause, FailoverObstacle, Finding};
 use crate::vocabulary::text::joined;
-use crate::{Model, Node};
+use crate::{Diagnoser, Node};
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     pub(super) fn check_failover(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         let mut add = |symptom, obstacle| found.push(Finding::new(node, symptom, Cause::Failover(obstacle)));
         if let Some(obstacle) = self.member_obstacle(node) {

@@ -6,9 +6,9 @@ use crate::cluster::log::logged_errors::LoggedError;
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Cause, Finding, Subject};
-use crate::{Model, Node};
+use crate::{Diagnoser, Node};
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// Finds a standby that used to read the archive, and no longer fetches what is there.
     pub(super) fn check_fetching(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         let is_held_back = node.apply_delay_ms().is_some() || found.iter().any(Finding::is_problem);

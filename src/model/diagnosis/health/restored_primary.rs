@@ -6,9 +6,9 @@ use crate::cluster::log::known_errors::standby_fixes::REBUILD;
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::{explained, rejoin};
 use crate::diagnosis::findings::{Cause, Finding};
-use crate::{Model, Node};
+use crate::{Diagnoser, Node};
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// Its fix is the one that keeps the primary. `repairs` adds the other, and the dump.
     pub(super) fn check_restored_primary(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         if self.primary.as_ref() != Some(&node.name) {

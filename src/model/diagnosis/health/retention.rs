@@ -12,9 +12,9 @@ use crate::diagnosis::plan::Step;
 use crate::diagnosis::waits::describe_blocker;
 use crate::vocabulary::terms::WalStatus;
 use crate::vocabulary::text::format_bytes;
-use crate::{Model, Node, NodeName};
+use crate::{Diagnoser, Node, NodeName};
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     pub(super) fn check_retention(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         for row in node.sample.iter().flat_map(|sample| &sample.slots) {
             let finding =

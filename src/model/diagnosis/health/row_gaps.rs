@@ -11,9 +11,9 @@ use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Finding, Subject};
 use crate::vocabulary::text::{count_with_noun, joined};
-use crate::{Model, Node, NodeName};
+use crate::{Diagnoser, Node, NodeName};
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     pub(super) fn check_row_gaps(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         for gap in self
             .shared

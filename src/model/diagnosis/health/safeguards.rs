@@ -11,9 +11,9 @@ use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Finding, Subject};
 use crate::diagnosis::plan::Step;
-use crate::{Model, Node};
+use crate::{Diagnoser, Node};
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     pub(super) fn check_safeguards(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         let mut add = |symptom, subject, analysis: Option<Analysis>| {
             found.extend(analysis.map(|analysis| Finding::new(node, symptom, analysis.into()).about(subject)));

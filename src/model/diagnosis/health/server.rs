@@ -10,7 +10,7 @@ use crate::cluster::nodes::sample::NodeState;
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::explained;
 use crate::diagnosis::findings::{Cause, Finding};
-use crate::{Model, Node};
+use crate::{Diagnoser, Node};
 
 /// The exit code of a server that SIGKILL has ended.
 const KILLED: i64 = 137;
@@ -40,7 +40,7 @@ pub(super) fn check_copies<'a>(node: &'a Node, found: &mut Vec<Finding<'a>>) {
     }
 }
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// Finds a server that refuses new connections for a reason that won't pass by itself. An unknown error must recur.
     pub(super) fn check_logins(node: &'a Node, found: &mut Vec<Finding<'a>>) {
         if let Some(inspections) = node.inspections()

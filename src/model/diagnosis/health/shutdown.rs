@@ -9,7 +9,7 @@ use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Cause, ShutdownCause};
 use crate::diagnosis::plan::Step;
 use crate::vocabulary::text::{capitalize, count_with_noun, format_bytes, joined};
-use crate::{Model, Node, NodeName};
+use crate::{Diagnoser, Node, NodeName};
 
 /// A stop usually takes some tenths of a second.
 const SLOW_STOP_MS: u64 = 1_500;
@@ -21,7 +21,7 @@ struct DelayReason {
     is_fault: bool,
 }
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// What a running server that is shutting down waits for; None if it isn't shutting down.
     pub(super) fn shutdown_cause(self, node: &'a Node) -> Option<Cause<'a>> {
         let request = node

@@ -12,14 +12,14 @@ use crate::cluster::nodes::inspection::{Wait, WaitKind};
 use crate::cluster::nodes::standby_settings::PauseReason;
 use crate::cluster::replication::status::LinkStatus;
 use crate::cluster::symptom::Symptom;
-use crate::cluster::wording;
 use crate::diagnosis::analysis::{Analysis, explained, rejoin};
+use crate::diagnosis::divergence::describe_divergence;
 use crate::diagnosis::findings::{Cause, Finding};
 use crate::diagnosis::plan::Step;
 use crate::vocabulary::durations::format_delay;
 use crate::vocabulary::terms::Stream;
 use crate::vocabulary::text::format_bytes;
-use crate::{Model, Node};
+use crate::{Diagnoser, Node};
 
 /// A standby whose WAL receiver has failed within this time doesn't count as streaming. One that asks for removed WAL
 /// streams for a moment, twice a second.
@@ -36,7 +36,7 @@ const LONG_LAG_MS: u64 = 10_000;
 
 const SHOW_TARGETS: &str = "grep -Hn ^recovery_target $PGDATA/postgresql*.conf";
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     pub(super) fn check_standby(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         let mut symptoms = Vec::new();
         if node.is_standby() {
@@ -316,7 +316,7 @@ impl<'a> Model<'a> {
         let why = if finding.symptom == Symptom::SecondPrimary {
             format!("{name} and {source} are both accepting writes, and neither is replicating to the other")
         } else {
-            wording::describe_divergence(self, name, &source)
+            describe_divergence(self, name, &source)
         };
         let mut text = format!("{why}.");
 

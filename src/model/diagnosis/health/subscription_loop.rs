@@ -4,9 +4,9 @@ use crate::cluster::cause_name::CauseName;
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::explained;
 use crate::diagnosis::findings::Finding;
-use crate::{Model, Node};
+use crate::{Diagnoser, Node};
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     pub(super) fn check_subscription_loop(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         let Some(inspections) = node.inspections() else { return };
         for subscription in &inspections.last.subscriptions {

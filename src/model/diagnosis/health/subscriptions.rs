@@ -13,7 +13,7 @@ use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::{Analysis, explained};
 use crate::diagnosis::findings::{Cause, Finding, Subject, SubscriptionCause};
 use crate::vocabulary::text::{format_bytes, joined};
-use crate::{Model, Node, NodeName};
+use crate::{Diagnoser, Node, NodeName};
 
 const ENABLE: Line = run(
     Shell::Own,
@@ -75,7 +75,7 @@ impl<'a> Readings<'a> {
     }
 }
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     pub(super) fn check_subscriptions(self, node: &'a Node, found: &mut Vec<Finding<'a>>) {
         let finding = |subject, peer, (symptom, cause)| Finding {
             node,

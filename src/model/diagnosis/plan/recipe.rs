@@ -8,7 +8,7 @@ use super::Step;
 use crate::cluster::command::{Command, ShellLine};
 use crate::cluster::log::known_errors::steps::{Action, ServerAction};
 use crate::cluster::patroni::SCOPE;
-use crate::{Model, Node, NodeName};
+use crate::{Diagnoser, Node, NodeName};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecipeLine {
@@ -43,7 +43,7 @@ pub(in crate::diagnosis) fn run_number(node: &Node) -> u64 {
     node.state_since.0 / 100_000
 }
 
-impl Model<'_> {
+impl Diagnoser<'_> {
     pub(in crate::diagnosis) fn recipe(self, steps: &[Step]) -> Vec<RecipeLine> {
         let mut lines = Vec::new();
         for Step { node, action } in steps {

@@ -6,9 +6,9 @@ use crate::cluster::log::known_errors::steps::ServerAction;
 use crate::diagnosis::findings::Finding;
 use crate::diagnosis::repairs::saving::Discard;
 use crate::vocabulary::text::{count_with_noun, joined};
-use crate::{Model, Node};
+use crate::{Diagnoser, Node};
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// The explanation of a finding: `why` it is there, and what the user has to know about the plan.
     pub(in crate::diagnosis) fn describe_plan(self, finding: &Finding, why: &str, plan: &Plan<'a>) -> String {
         // The usual explanation assumes that the primary is kept.

@@ -9,7 +9,7 @@ use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::rejoin;
 use crate::diagnosis::findings::{Cause, Finding};
 use crate::diagnosis::plan::{OtherPlan, Step};
-use crate::{Model, Node};
+use crate::{Diagnoser, Node};
 
 impl Sides<'_> {
     /// A clean shutdown waits until each connected standby reports exactly the primary's last position. One that is
@@ -23,13 +23,13 @@ impl Sides<'_> {
     }
 }
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// The lab commands that bring the challenger closer to being the primary, the best one first.
     pub(super) fn steps_back(self, sides: Sides) -> Vec<Command> {
         let Sides {
             primary, challenger, ..
         } = sides;
-        let power = |action: PowerAction, node: &Node| action.command_for(node.name.clone());
+        let power = |action: PowerAction, node: &Node| Command::power(action, node.name.clone());
         if sides.is_challenger_up_as_primary() {
             // A rejoin of the primary needs a single server to copy.
             let third = self.rival_primaries().find(|rival| rival.name != challenger.name);

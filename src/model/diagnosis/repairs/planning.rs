@@ -8,9 +8,9 @@ use crate::cluster::symptom::Symptom;
 use crate::diagnosis::analysis::rejoin;
 use crate::diagnosis::findings::{Finding, Subject};
 use crate::diagnosis::plan::{Note, OtherPlan, Plan, PlannedCommand, Stakes, Step};
-use crate::{Model, Node};
+use crate::{Diagnoser, Node};
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     pub(in crate::diagnosis) fn keep_one_history(self, finding: &Finding<'a>, plan: &mut Plan<'a>) {
         if let Some(primary) = self.source_to_rebuild_from(finding, plan) {
             let command = self.valid_command_towards(rejoin(&finding.node.name).into());
@@ -94,7 +94,7 @@ impl<'a> Model<'a> {
                 Step::server(&challenger.name, ServerAction::Stop),
                 Step::server(&primary.name, ServerAction::Start),
             ];
-            let stop = PowerAction::Stop.command_for(challenger.name.clone());
+            let stop = Command::power(PowerAction::Stop, challenger.name.clone());
             plan.command = self.valid_command_towards(stop).map(PlannedCommand::new);
         }
 

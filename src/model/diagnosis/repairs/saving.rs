@@ -8,7 +8,7 @@ use crate::cluster::log::known_errors::steps::ServerAction;
 use crate::cluster::work::dumps::ServerDump;
 use crate::cluster::work::other_writers::Authors;
 use crate::diagnosis::plan::Step;
-use crate::{Model, ModelMut, Node, NodeName};
+use crate::{Diagnoser, ModelMut, Node, NodeName};
 
 /// What only one server has.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ enum Saving {
     IfRowsAreIn(WalRequest),
 }
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// What is lost if `node` becomes a copy of `source`; None if that is nothing.
     pub(super) fn discard(self, node: &Node, source: &Node) -> Option<Discard> {
         if !node.has_sampled_data() || node.sample.is_none() {
@@ -139,27 +139,27 @@ impl<'a> Model<'a> {
     }
 }
 
-impl ModelMut<'_> {
-    /// Makes an action that discards a node's data save the user's rows first, if there may be any.
-    pub(crate) fn after_dump_of(&mut self, name: &NodeName, action: Action) -> Action {
-        let view = self.view();
-        let is_live = view.node(name).is_some_and(|node| view.can_dump_while_running(node));
-        // Under Patroni, a server that is running mustn't be stopped.
-        let is_out_of_reach = view.patroni.is_some() && !is_live && !view.node(name).is_some_and(Node::is_down);
-        let saving = view.saving_of(name);
-        let request = self.shared.request_dump(name);
+/// Makes an action that discards a node's data save the user's rows first, if there may be any.
+pub(crate) fn after_dump_of(model: &mut ModelMut, name: &NodeName, action: Action) -> Action {
+    let view = model.view();
+    let is_live = view
+        .node(name)
+        .is_some_and(|node| Diagnoser(view).can_dump_while_running(node));
+    // Under Patroni, a server that is running mustn't be stopped.
+    let is_out_of_reach = view.patroni.is_some() && !is_live && !view.node(name).is_some_and(Node::is_down);
+    let saving = Diagnoser(view).saving_of(name);
+    let request = model.shared.request_dump(name);
 
-        let only_if_in = match saving {
-            Saving::No => return action,
-            _ if is_out_of_reach => return action,
-            Saving::Yes => None,
-            Saving::IfRowsAreIn(wal) => Some(wal),
-        };
-        let dump = ServerDump {
-            request,
-            is_live,
-            only_if_in,
-        };
-        Action::AfterDump(Box::new(dump), Box::new(action))
-    }
+    let only_if_in = match saving {
+        Saving::No => return action,
+        _ if is_out_of_reach => return action,
+        Saving::Yes => None,
+        Saving::IfRowsAreIn(wal) => Some(wal),
+    };
+    let dump = ServerDump {
+        request,
+        is_live,
+        only_if_in,
+    };
+    Action::AfterDump(Box::new(dump), Box::new(action))
 }

@@ -3,7 +3,7 @@
 use super::rule::Reason;
 use super::saving::Discard;
 use super::{Repair, Repairs};
-use crate::{Model, Node, NodeName};
+use crate::{Diagnoser, Node, NodeName};
 
 impl Repairs<'_> {
     pub(in crate::diagnosis) fn describe_open_choice(&self) -> String {
@@ -16,7 +16,7 @@ impl Repairs<'_> {
     }
 }
 
-impl<'a> Model<'a> {
+impl<'a> Diagnoser<'a> {
     /// What only `name` has, as the object of "discards". A task may hide the count.
     pub(in crate::diagnosis) fn describe_discard(self, discard: &Discard, name: &NodeName) -> String {
         match discard {

@@ -7,7 +7,7 @@ use crate::cluster::nodes::watch::comparison::Comparison;
 use crate::cluster::primaries::row_checks::RowCheck;
 use crate::cluster::replication::status::LinkStatus;
 use crate::cluster::work::loss_status::{Doubt, Loss};
-use crate::{Lab, Model, Node, NodeName};
+use crate::{Cluster, Diagnoser, Node, NodeName};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unsettled {
@@ -25,24 +25,24 @@ pub enum Unsettled {
     ClientsHeldUp,
 }
 
-impl Lab {
-    /// Whether the Rows panel shows different rows on the primaries of two groups.
-    pub(super) fn do_watched_primaries_differ(&self) -> bool {
-        let Some(watch) = &self.shared.watch else { return false };
-        if self.group_count() < 2 {
-            return false;
-        }
-
-        let comparison = Comparison::of(self, watch);
-        let mut cells = comparison
-            .rows
-            .iter()
-            .flat_map(|row| row.cells.iter().zip(&comparison.servers));
-        cells.any(|(cell, server)| cell.differs && server.node.accepts_writes())
+/// Whether the Rows panel shows different rows on the primaries of two groups.
+pub(super) fn do_watched_primaries_differ(cluster: &Cluster) -> bool {
+    let Some(watch) = &cluster.shared.watch else {
+        return false;
+    };
+    if cluster.group_count() < 2 {
+        return false;
     }
+
+    let comparison = Comparison::of(cluster, watch);
+    let mut cells = comparison
+        .rows
+        .iter()
+        .flat_map(|row| row.cells.iter().zip(&comparison.servers));
+    cells.any(|(cell, server)| cell.differs && server.node.accepts_writes())
 }
 
-impl Model<'_> {
+impl Diagnoser<'_> {
     /// The first such thing in this group.
     pub(super) fn unsettled(self) -> Option<Unsettled> {
         let mut nodes = self.members();
@@ -60,7 +60,7 @@ impl Model<'_> {
 
         // A lesson may ask what became of a conflict's row.
         let row = self.shared.current_conflict_row();
-        let is_row_marked = self.shared.script.is_none() && row.is_some_and(|row| row.differs());
+        let is_row_marked = !self.shared.lesson.is_playing && row.is_some_and(|row| row.differs());
         if is_row_marked || !self.shared.differences.is_empty() {
             return Some(Unsettled::RowsDiffer);
         }
@@ -79,7 +79,7 @@ impl Model<'_> {
         match self.shared.loss_between(check.sides.each_ref())? {
             Loss::Lost(_) => Some(Unsettled::RowsDiffer),
             // A lesson may part them on purpose.
-            Loss::Unknown(Doubt::NotSubscribed) if self.shared.script.is_some() => None,
+            Loss::Unknown(Doubt::NotSubscribed) if self.shared.lesson.is_playing => None,
             Loss::Unknown(doubt) => Some(Unsettled::RowsUnknown(doubt)),
             // The first comparison has no cause for concern.
             Loss::Counting => check.is_suspect.then_some(Unsettled::ComparingRows),

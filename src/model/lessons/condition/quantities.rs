@@ -19,7 +19,7 @@ use crate::cluster::replication::status::{LinkStatus, StandbyStatus};
 use crate::cluster::work::comparison::{ComparisonColumn, find_value};
 use crate::cluster::work::ledger;
 use crate::cluster::work::readers::ReadStats;
-use crate::cluster::work::trace::CommitTrace;
+use crate::cluster::work::trace_wording::released_by;
 use crate::cluster::work::verdict::{NodeTally, SplitBrainSide};
 use crate::lessons::condition::words;
 use crate::vocabulary::terms::{Stream, SyncState, WalStatus};
@@ -284,7 +284,7 @@ quantities! {
     "writer_held" Lab Text "the writer is paused for low disk: #" "yes while the writer is paused because disk space is low" => |m| yes_no_value(m.shared.disk_low);
     "longest_wait" Lab Time "longest commit wait: #" "how long the oldest blocked commit has been waiting for a standby" => |m| number_or_unknown(responsive_write_target(m).map(|_| m.commits_awaiting_standby().iter().map(|w| w.age_us).max().unwrap_or(0) as f64 / 1e3));
     "trace_wait" Lab Time "the traced commit waited #" "how long the client of the last `trace` waited for its answer, or has waited so far" => |m| millis_from_micros(m.shared.traces.last().map(|trace| trace.wait_us(m.shared.now)));
-    "released_by" Lab Text "traced commit released by: #" "the standby whose reply released the last traced commit; otherwise none (no reply was needed), waiting, rule-change or cancel" => |m| text_or_unknown(m.shared.traces.last().and_then(CommitTrace::released_by));
+    "released_by" Lab Text "traced commit released by: #" "the standby whose reply released the last traced commit; otherwise none (no reply was needed), waiting, rule-change or cancel" => |m| text_or_unknown(m.shared.traces.last().and_then(released_by));
     "slowest" Lab Time "slowest commit: #" "the longest commit latency, over the last 250 ms" => |m| millis_from_micros(m.writer.pulse.max_us);
     "rows" Node Count "writer rows on @: #" "writer rows that the node had at the last verify" => |m, n| count_or_unknown(last_verify_tally(m, n).map(|t| t.rows));
     "differing" Lab Count "rows that differ: #" "writer rows that are on a node but not on the primary, or vice versa, across all nodes at the last verify" => |m| count_or_unknown(differing_row_count(m));

@@ -126,7 +126,7 @@ pub(super) fn match_substring(actual: QuantityValue, should_contain: bool, needl
 /// What a node has logged since the lesson's last action started; all lines that are kept if no lesson plays. The lab's
 /// own logins don't count.
 pub(super) fn log_since_last_action(model: Model, node: &Node) -> QuantityValue {
-    let since = model.shared.script.as_ref().map_or_default(|s| s.action_started_at);
+    let since = model.shared.lesson.action_started_at;
     let lines = without_own_logins(node.logs.iter(), model.shared.now).into_iter();
     let recent = lines.filter(|logged| logged.at >= since);
     QuantityValue::Lines(recent.map(format_log_line).collect())

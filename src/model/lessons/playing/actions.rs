@@ -16,21 +16,23 @@ impl LessonRunner<'_> {
     /// Starts a lesson action: `log` conditions see only later lines.
     pub(super) fn mark_action_start(&mut self) {
         let now = self.now();
-        let script = self.script_mut();
+        let script = &mut *self.script;
         script.action_started_at = now;
         script.interfering_command = None;
+        self.update_policy();
     }
 
     /// Submits a lesson command, and returns its operations; the error says why it is refused.
     pub(super) fn submit_command(&mut self, command: &Command) -> Result<Vec<OpId>, String> {
-        let command = &routing::resolve_primary(self.lab.first_group(), command)?;
-        let left_before = self.lab.shared.decisions.left_to_follow();
-        let (ops, effects) = routing::request_command(self.lab, command.clone(), CommandOrigin::Script)?;
-        if left_before.is_some() && left_before == self.lab.shared.decisions.left_to_follow() {
+        self.update_policy();
+        let command = &routing::resolve_primary(self.cluster.first_group(), command)?;
+        let left_before = self.cluster.shared.decisions.left_to_follow();
+        let (ops, effects) = routing::request_command(self.cluster, command.clone(), CommandOrigin::Script)?;
+        if left_before.is_some() && left_before == self.cluster.shared.decisions.left_to_follow() {
             self.wait_for_recording(None);
         }
 
-        self.script_mut().record_sql(command, &ops);
+        self.script.record_sql(command, &ops);
         self.effects.extend(effects);
         Ok(ops)
     }
@@ -38,13 +40,13 @@ impl LessonRunner<'_> {
     /// Moves the step to this command or attempt; `ops` is None until it is submitted.
     pub(super) fn move_to_command_index(&mut self, index: usize, ops: Option<Vec<OpId>>) -> bool {
         let since = self.step_started_at();
-        self.script_mut().progress = StepProgress::Running { index, ops, since };
+        self.script.progress = StepProgress::Running { index, ops, since };
         true
     }
 
     /// Starts these commands, all at once, and waits until they are done.
     pub(super) fn run_commands(&mut self, commands: &[Command]) -> bool {
-        let Some(ops) = self.script().progress.submitted_ops() else {
+        let Some(ops) = self.script.progress.submitted_ops() else {
             return !self.waits_for_last_rows(commands) && self.start_commands(commands);
         };
 
@@ -66,14 +68,14 @@ impl LessonRunner<'_> {
             }
         }
 
-        self.move_to_command_index(self.script().progress.command_or_attempt_index() + 1, None)
+        self.move_to_command_index(self.script.progress.command_or_attempt_index() + 1, None)
     }
 
     fn start_commands(&mut self, commands: &[Command]) -> bool {
-        let index = self.script().progress.command_or_attempt_index();
+        let index = self.script.progress.command_or_attempt_index();
         if index == 0 {
             self.mark_action_start();
-            self.script_mut().goal.is_learners_attempt = false;
+            self.script.goal.is_learners_attempt = false;
         }
 
         let mut all_ops = Vec::new();
@@ -91,7 +93,7 @@ impl LessonRunner<'_> {
     }
 
     pub(super) fn command_timeout_error(&self, ops: &[OpId]) -> Option<String> {
-        let shared = &self.lab.shared;
+        let shared = &self.cluster.shared;
         let within_ms = shared.extended_since(
             self.step_started_at(),
             self.current_step().within_ms.unwrap_or(COMMAND_TIMEOUT_MS),
@@ -108,12 +110,12 @@ impl LessonRunner<'_> {
     }
 
     pub(super) fn is_in_progress(&self, ops: &[OpId]) -> bool {
-        ops.iter().any(|id| self.lab.shared.ops.contains_key(id))
+        ops.iter().any(|id| self.cluster.shared.ops.contains_key(id))
     }
 
     pub(super) fn first_error(&self, ops: &[OpId]) -> Option<String> {
         ops.iter()
-            .find_map(|id| self.lab.shared.finished_ops.get(id).cloned().flatten())
+            .find_map(|id| self.cluster.shared.finished_ops.get(id).cloned().flatten())
     }
 
     /// PostgreSQL's error for one of these statements. None if a later step checks the result: then the error is an
@@ -121,8 +123,8 @@ impl LessonRunner<'_> {
     pub(super) fn sql_error(&self, ops: &[OpId]) -> Option<String> {
         let (state, text) = ops
             .iter()
-            .find_map(|id| self.lab.shared.sql_results.get(id)?.error.as_ref())?;
-        let is_answer = self.current_step().refused.is_none() && self.script().later_step_checks_sql_result();
+            .find_map(|id| self.cluster.shared.sql_results.get(id)?.error.as_ref())?;
+        let is_answer = self.current_step().refused.is_none() && self.script.later_step_checks_sql_result();
         (!is_answer).then(|| format!("{text} (SQLSTATE {state})"))
     }
 
@@ -137,7 +139,7 @@ impl LessonRunner<'_> {
     pub(super) fn log_skipped_commands(&mut self, commands: &[Command], why: &str) {
         let text = format!("the lesson continues without `{}`: {why}", joined(commands, "; "));
         let entry = JournalEntry::new(EntryKind::Skipped(commands.to_vec()), Tone::Plain, text);
-        self.lab.shared.add_entry(entry.by(Actor::Script));
+        self.cluster.shared.add_entry(entry.by(Actor::Script));
     }
 
     /// The commands succeeded. A step that expects a refusal has failed by that.
@@ -146,8 +148,8 @@ impl LessonRunner<'_> {
             Some(part) => self
                 .fail_step_or_offer_rebuild(format!("nothing was refused; expected a refusal containing \"{part}\"")),
             None if self.current_step().has_target_state() => {
-                self.script_mut().goal.readings.clear();
-                self.script_mut().progress = StepProgress::Watching {
+                self.script.goal.readings.clear();
+                self.script.progress = StepProgress::Watching {
                     since: self.now(),
                     held: None,
                 };
@@ -165,10 +167,10 @@ impl LessonRunner<'_> {
             return self.finish_step(true, why);
         }
 
-        let script = self.script();
+        let script = &*self.script;
         let is_learners_turn = self.current_step().by_learner && script.is_interactive();
         let may_try_again = script.goal.is_learners_attempt;
-        let has_other_words = self.lab.shared.has_old_rule(OldRule::RefusalsHaveOtherWords);
+        let has_other_words = self.cluster.shared.has_old_rule(OldRule::RefusalsHaveOtherWords);
         match self.current_step().refused.clone() {
             Some(part) if why.contains(&part) || has_other_words => {
                 self.finish_step(true, format!("refused, as expected: {why}"))
@@ -176,7 +178,7 @@ impl LessonRunner<'_> {
             Some(part) => self.fail_step_or_offer_rebuild(format!("{why}; \"{part}\" was the expected reason")),
             None if is_learners_turn && may_try_again => {
                 self.log_to_journal(Tone::Warn, format!("{why}; try again, or `[` restarts the chapter"));
-                self.script_mut().last_error = Some(why);
+                self.script.last_error = Some(why);
                 self.keep_step_waiting(StepProgress::AwaitingLearner(self.now()))
             }
             None if !is_learners_turn && self.suspend_if_learner_deviated() => {

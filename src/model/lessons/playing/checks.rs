@@ -35,9 +35,9 @@ impl LessonRunner<'_> {
         match self.poll_conditions(&[condition], within_ms, hold_for_ms) {
             WatchResult::Pending => false,
             WatchResult::Held(evidence) => {
-                let step = self.script().at;
+                let step = self.script.at;
                 let continues = self.finish_with_summary(true, evidence.detail, evidence.wording);
-                if let Some(result) = self.script_mut().results.get_mut(step) {
+                if let Some(result) = self.script.results.get_mut(step) {
                     result.log_line = evidence.log_line;
                 }
                 continues
@@ -53,9 +53,9 @@ impl LessonRunner<'_> {
             return false;
         }
 
-        let stops = self.script().interactive || matches!(self.current_step().kind, StepKind::Wait { .. });
+        let stops = self.script.interactive || matches!(self.current_step().kind, StepKind::Wait { .. });
         let continues = self.is_step_in_shown_solution() || !stops;
-        let interference = self.script().interfering_command.as_ref();
+        let interference = self.script.interfering_command.as_ref();
         let cause = interference.map_or(String::new(), |command| {
             format!("; `{command}` was not part of the lesson")
         });
@@ -86,7 +86,7 @@ impl LessonRunner<'_> {
             .map(|condition| (condition, self.check(condition)))
             .collect();
         let are_queries_met = self
-            .script()
+            .script
             .current_goal_queries()
             .all(|(query, reading)| query.is_met(reading));
         let holds = are_queries_met && checked.iter().all(|(_, (holds, _))| *holds);
@@ -105,7 +105,7 @@ impl LessonRunner<'_> {
             .map(|(c, (_, value))| (c, value))
             .collect();
 
-        let paused_at = self.script_mut().goal.paused_at.take();
+        let paused_at = self.script.goal.paused_at.take();
         let paused_ms = paused_at.map_or(0, |at| now.ms_since(at));
         let held_since = self.held_since().map_or(now, |held| held.plus_ms(paused_ms));
         let waited = now.ms_since(since);
@@ -113,7 +113,7 @@ impl LessonRunner<'_> {
             return WatchResult::Held(self.collect_evidence(&shown, true, waited, ""));
         }
 
-        if !holds && waited >= self.lab.shared.extended_since(since, within_ms) {
+        if !holds && waited >= self.cluster.shared.extended_since(since, within_ms) {
             // A check without a time limit says enough by its value. After a timeout the log may have the reason.
             let node = shown.first().and_then(|(condition, _)| condition.node());
             let logged = if within_ms > 0 {
@@ -132,7 +132,7 @@ impl LessonRunner<'_> {
     }
 
     pub(super) fn held_since(&self) -> Option<Stamp> {
-        if let StepProgress::Watching { held, .. } = self.script().progress {
+        if let StepProgress::Watching { held, .. } = self.script.progress {
             held
         } else {
             None
@@ -143,25 +143,25 @@ impl LessonRunner<'_> {
     /// overload. False if the unknown value counts as unmet instead.
     fn pause_for_unknown_value(&mut self, since: Stamp) -> bool {
         let held = self.held_since();
-        let may_pause = held.is_some() || self.lab.shared.is_overloaded;
-        if !may_pause || self.lab.shared.has_old_rule(OldRule::UnknownValueIsUnmet) {
+        let may_pause = held.is_some() || self.cluster.shared.is_overloaded;
+        if !may_pause || self.cluster.shared.has_old_rule(OldRule::UnknownValueIsUnmet) {
             return false;
         }
 
         let now = self.now();
-        let paused_at = *self.script_mut().goal.paused_at.get_or_insert(now);
+        let paused_at = *self.script.goal.paused_at.get_or_insert(now);
         self.keep_step_waiting(StepProgress::Watching { since, held });
         now.ms_since(paused_at) < LONGEST_PAUSE_MS
     }
 
     /// Whether a condition holds, and its value. A goal doesn't count a reading that is out of date.
     pub(super) fn check(&self, condition: &Condition) -> (bool, QuantityValue) {
-        let is_goal = !self.script().current_goal_conditions().is_empty();
-        let is_outdated = |group| condition.metric().needs_new_reading(self.lab.group_at(group));
-        if is_goal && self.lab.group_of(condition).is_some_and(is_outdated) {
+        let is_goal = !self.script.current_goal_conditions().is_empty();
+        let is_outdated = |group| condition.metric().needs_new_reading(self.cluster.group_at(group));
+        if is_goal && condition.group_in(self.cluster).is_some_and(is_outdated) {
             return (false, QuantityValue::Unknown);
         }
-        self.lab.check(condition)
+        condition.check(self.cluster)
     }
 
     /// Describes these values, and the step's queries that are met (with `met`) or those that are not.
@@ -184,7 +184,7 @@ impl LessonRunner<'_> {
             }
         }
 
-        for (query, reading) in self.script().current_goal_queries() {
+        for (query, reading) in self.script.current_goal_queries() {
             if query.is_met(reading) == met {
                 let answer = query.describe(reading);
                 details.push(answer.clone());
@@ -216,10 +216,15 @@ impl LessonRunner<'_> {
     fn describe_sql_or_verdict(&self, condition: &Condition, value: &QuantityValue) -> Option<String> {
         match condition.quantity_name() {
             "sql_value" => {
-                let (node, _) = self.lab.shared.sql.as_ref()?;
+                let (node, _) = self.cluster.shared.sql.as_ref()?;
                 Some(format!("{node} shows {}", condition.format_value(value)))
             }
-            "verdict" => self.lab.first_group().verification.as_ref().map(Verification::headline),
+            "verdict" => self
+                .cluster
+                .first_group()
+                .verification
+                .as_ref()
+                .map(Verification::headline),
             _ => None,
         }
     }
@@ -230,14 +235,14 @@ impl LessonRunner<'_> {
         let excerpt_of = |node: &Node| {
             let last = node.logs.iter().skip(node.logs.len().saturating_sub(max_lines));
             let lines: Vec<String> = last
-                .filter(|logged| logged.at >= self.script().action_started_at)
+                .filter(|logged| logged.at >= self.script.action_started_at)
                 .map(format_log_line)
                 .collect();
             (!lines.is_empty()).then(|| format!("; {} logged last: {}", node.name, lines.join(" | ")))
         };
 
         self.nodes()
-            .filter(|node| name.is_none_or(|name| node.name == *self.lab.groups[0].resolve_name(name)))
+            .filter(|node| name.is_none_or(|name| node.name == *self.cluster.groups[0].resolve_name(name)))
             .filter_map(excerpt_of)
             .collect()
     }
@@ -246,11 +251,11 @@ impl LessonRunner<'_> {
     /// expectation after it. A node that stops answering is waited for two seconds, or longer in an overload.
     pub(super) fn all_sampled_since(&self, since: Stamp) -> bool {
         let is_sampled = |node: &Node| node.sample_started_at().is_some_and(|began| began >= since);
-        self.now().ms_since(since) > self.lab.shared.extended(2_000)
+        self.now().ms_since(since) > self.cluster.shared.extended(2_000)
             || self.nodes().filter(|node| node.is_responding()).all(is_sampled)
     }
 
     pub(super) fn nodes(&self) -> impl Iterator<Item = &Node> {
-        self.lab.groups.iter().flat_map(|group| &group.nodes)
+        self.cluster.groups.iter().flat_map(|group| &group.nodes)
     }
 }

@@ -12,12 +12,17 @@ const HARMLESS_TAGS: [&str; 8] = ["", "BEGIN", "START", "COMMIT", "ROLLBACK", "S
 const QUERY_TAGS: [&str; 3] = ["SELECT", "SHOW", "EXPLAIN"];
 
 /// Records a command that the lesson hasn't asked for, even while the user has left the lesson.
-pub(super) fn record_command(shared: &mut Shared, command: &Command, ops: &[OpId], undo: Option<&Command>) {
+pub(super) fn record_command(
+    script: &mut Script,
+    shared: &Shared,
+    command: &Command,
+    ops: &[OpId],
+    undo: Option<&Command>,
+) {
     let at = shared.now;
     if shared.has_old_rule(OldRule::DetoursAreKept) {
         return;
     }
-    let Some(script) = shared.lesson_mut() else { return };
     script.learner_acted = true;
     if !is_detour(script, command) {
         return;
@@ -46,8 +51,7 @@ fn is_detour(script: &Script, command: &Command) -> bool {
 }
 
 /// Forgets the statements that have ended without changing anything, such as a query or a write to a standby.
-pub(super) fn forget_harmless_statements(shared: &mut Shared) {
-    let Some(script) = &mut shared.script else { return };
+pub(super) fn forget_harmless_statements(script: &mut Script, shared: &Shared) {
     script.detour.retain_mut(|command| {
         let Some(op) = command.statement.take_if(|op| !shared.ops.contains_key(op)) else {
             return true;

@@ -14,24 +14,24 @@ use crate::{Model, Node, NodeName};
 impl LessonRunner<'_> {
     /// Records a new mistake, or follows up the recorded one. Called whenever the lesson has to wait.
     pub(super) fn track_mistakes(&mut self) {
-        if !self.script().is_interactive() {
+        if !self.script.is_interactive() {
             return;
         }
 
-        if self.script().mistake.is_some() {
+        if self.script.mistake.is_some() {
             self.forget_undone_mistake();
             self.count_lost_writes();
             return;
         }
 
         if !self.is_only_learner_acting() {
-            self.script_mut().expected_roles = None;
+            self.script.expected_roles = None;
             return;
         }
 
-        if self.script().expected_roles.is_none() {
+        if self.script.expected_roles.is_none() {
             let roles = self.running_roles();
-            self.script_mut().expected_roles = Some(roles);
+            self.script.expected_roles = Some(roles);
         } else if let Some(kind) = self.find_unplanned_change() {
             self.record_mistake(kind);
         }
@@ -44,22 +44,22 @@ impl LessonRunner<'_> {
             at: self.now(),
             counted_at: None,
         };
-        self.script_mut().mistake = Some(mistake);
+        self.script.mistake = Some(mistake);
     }
 
     /// Whether the current step has failed, and waits until the learner repairs the cluster or has it rebuilt.
     pub(super) fn has_step_failed(&self) -> bool {
-        let mistake = self.script().mistake.as_ref();
+        let mistake = self.script.mistake.as_ref();
         mistake.is_some_and(|mistake| matches!(mistake.kind, MistakeKind::StepFailed(_)))
     }
 
     /// Whether the lesson waits for the learner, and nothing but the learner can change a server's state or role.
     fn is_only_learner_acting(&self) -> bool {
         let waits = matches!(
-            self.script().progress,
+            self.script.progress,
             StepProgress::Reading(_) | StepProgress::Asking(_) | StepProgress::AwaitingLearner(_)
         );
-        waits && self.lab.groups.iter().all(|group| group.detector.auto.is_none())
+        waits && self.cluster.groups.iter().all(|group| group.detector.auto.is_none())
     }
 
     fn running_roles(&self) -> BTreeMap<NodeName, ExpectedRole> {
@@ -77,13 +77,13 @@ impl LessonRunner<'_> {
     }
 
     fn find_unplanned_change(&self) -> Option<MistakeKind> {
-        let script = self.script();
+        let script = &*self.script;
         if !script.learner_acted && script.learner.shells == 0 {
             return None;
         }
 
         // Patroni stops and promotes servers too, for example during a switchover that the lesson has asked for.
-        let is_under_patroni = self.lab.first_group().patroni.is_some();
+        let is_under_patroni = self.cluster.first_group().patroni.is_some();
         if is_under_patroni && script.deviating_command.is_none() {
             return None;
         }
@@ -127,11 +127,11 @@ impl LessonRunner<'_> {
                 promotes || fences || facts.effect_on(node).is_some() || command.promoted_standby() == Some(node)
             }
         };
-        self.script().is_learners_turn() && self.script().current_commands().iter().any(changes_node)
+        self.script.is_learners_turn() && self.script.current_commands().iter().any(changes_node)
     }
 
     fn forget_undone_mistake(&mut self) {
-        let Some(mistake) = &self.script().mistake else { return };
+        let Some(mistake) = &self.script.mistake else { return };
         let Some(node) = self.nodes().find(|node| Some(&node.name) == mistake.node()) else {
             return;
         };
@@ -142,14 +142,14 @@ impl LessonRunner<'_> {
             MistakeKind::Forbidden(_) | MistakeKind::StepFailed(_) => false,
         };
         if is_undone {
-            self.script_mut().mistake = None;
+            self.script.mistake = None;
         }
     }
 
     /// Requests one `verify` if the mistake may have lost writes. After a promotion, or with two primaries, only
     /// reading the nodes shows what it has cost.
     fn count_lost_writes(&mut self) {
-        let Some(mistake) = &self.script().mistake else {
+        let Some(mistake) = &self.script.mistake else {
             return;
         };
         if mistake.counted_at.is_some() {
@@ -164,11 +164,16 @@ impl LessonRunner<'_> {
             let is_settled = model.seen_promotion.is_none() && model.primary_node().is_some_and(Node::is_responding);
             is_settled && (has_promoted || model.split_brain_primaries().is_some())
         };
-        let is_learner_busy = self.lab.shared.ops.values().any(|op| op.origin == CommandOrigin::User);
+        let is_learner_busy = self
+            .cluster
+            .shared
+            .ops
+            .values()
+            .any(|op| op.origin == CommandOrigin::User);
 
-        if !is_learner_busy && self.lab.iter().any(may_have_lost_writes) {
+        if !is_learner_busy && self.cluster.iter().any(may_have_lost_writes) {
             let now = self.now();
-            if let Some(mistake) = &mut self.script_mut().mistake {
+            if let Some(mistake) = &mut self.script.mistake {
                 mistake.counted_at = Some(now);
             }
             self.effects.push(Effect::Verify);

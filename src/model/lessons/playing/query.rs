@@ -12,8 +12,8 @@ impl LessonRunner<'_> {
     pub(super) fn poll_query_step(&mut self, query: &LessonQuery) -> bool {
         let sql = &query.sql;
         let waited = self.now().ms_since(self.step_started_at());
-        let tries = self.script().progress.command_or_attempt_index();
-        let Some(ops) = self.script().progress.submitted_ops() else {
+        let tries = self.script.progress.command_or_attempt_index();
+        let Some(ops) = self.script.progress.submitted_ops() else {
             let is_due = waited >= tries as u64 * RETRY_INTERVAL_MS;
             if !is_due {
                 return false;
@@ -36,7 +36,7 @@ impl LessonRunner<'_> {
             if self.offer_rebuild_for_detour(&format!("{sql}: no answer after {waited} ms")) {
                 return false;
             }
-            return match &self.script().last_mismatch {
+            return match &self.script.last_mismatch {
                 // An earlier attempt had an answer: what was wrong with that is reported. Only this last one is late.
                 Some(why) => self.finish_step(false, format!("{why} after {waited} ms{logged}")),
                 None => self.fail_step_and_end_lesson(format!("{sql}: no answer after {waited} ms{logged}")),
@@ -46,7 +46,7 @@ impl LessonRunner<'_> {
         if let Some(why) = self.first_error(ops) {
             return self.on_query_failed(query, &why);
         }
-        let Some(result) = ops.iter().find_map(|id| self.lab.shared.sql_results.get(id)) else {
+        let Some(result) = ops.iter().find_map(|id| self.cluster.shared.sql_results.get(id)) else {
             return self.finish_step(false, format!("{sql}: no answer"));
         };
         let Some(why) = query.expected.describe_mismatch(result) else {
@@ -57,7 +57,7 @@ impl LessonRunner<'_> {
         // lesson's course.
         let is_only_wrong = result.error.is_none() || query.expected.error.is_some();
         if query.within_ms.is_some() && !is_overdue {
-            self.script_mut().last_mismatch = is_only_wrong.then_some(why);
+            self.script.last_mismatch = is_only_wrong.then_some(why);
             return self.move_to_command_index(tries + 1, None);
         }
 
@@ -68,7 +68,7 @@ impl LessonRunner<'_> {
             return false;
         }
 
-        let continues = self.is_step_in_shown_solution() || (is_only_wrong && !self.script().interactive);
+        let continues = self.is_step_in_shown_solution() || (is_only_wrong && !self.script.interactive);
         self.finish_step(false, format!("{why} after {waited} ms{logged}"));
 
         if continues {

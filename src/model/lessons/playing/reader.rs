@@ -1,32 +1,32 @@
 //! The user's lesson controls: next and previous text, answers, hints, and jumps to a chapter.
 
-use crate::Lab;
 use crate::cluster::command::Command;
 use crate::cluster::decisions::Decision;
 use crate::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
-use crate::cluster::messages::{Effect, Playback};
+use crate::cluster::messages::Playback;
 use crate::cluster::old_rules::OldRule;
 use crate::lessons::playing::LessonRunner;
-use crate::lessons::script::{Bookmark, Jump, MistakeKind, Step, StepProgress};
+use crate::lessons::script::{Bookmark, Jump, MistakeKind, Script, Step, StepProgress};
+use crate::{Cluster, Shared};
 
-/// Handles a playback key.
-pub(crate) fn handle_playback_key(lab: &mut Lab, key: Playback) -> Vec<Effect> {
-    match LessonRunner::for_active_lesson(lab) {
+/// Handles a playback key. A lesson that is left a second time ends.
+pub(crate) fn handle_playback_key(lesson: &mut Option<Script>, cluster: &mut Cluster, key: Playback) {
+    let Some(script) = lesson else { return };
+    match LessonRunner::if_playing(script, cluster) {
         Some(runner) => runner.apply_playback_key(key),
-        None if key == Playback::Return => resume_lesson(lab),
-        None if key == Playback::Leave => leave_lesson(lab),
+        None if key == Playback::Return => resume_lesson(script, &mut cluster.shared),
+        None if key == Playback::Leave => *lesson = None,
         None => {}
     }
-    Vec::new()
 }
 
 /// Continues an attempt from an earlier lab. The chapters before the bookmark don't count as skipped.
-pub(crate) fn resume_at_bookmark(lab: &mut Lab, bookmark: &Bookmark) -> Vec<Effect> {
-    let Some(mut runner) = LessonRunner::for_active_lesson(lab) else {
-        return Vec::new();
+pub(crate) fn resume_at_bookmark(lesson: &mut Script, cluster: &mut Cluster, bookmark: &Bookmark) {
+    let Some(mut runner) = LessonRunner::if_playing(lesson, cluster) else {
+        return;
     };
 
-    let script = runner.script_mut();
+    let script = &mut *runner.script;
     script.restore_results(bookmark);
 
     let wanted = script.step_of_bookmark(bookmark);
@@ -35,26 +35,18 @@ pub(crate) fn resume_at_bookmark(lab: &mut Lab, bookmark: &Bookmark) -> Vec<Effe
     if reachable > script.navigation_step_index() {
         runner.jump_to_step(wanted);
     }
-    Vec::new()
 }
 
 /// Suspends the lesson. Its sessions stay open, so that it can be resumed.
-fn leave_lesson(lab: &mut Lab) {
-    lab.shared.suspended_script = lab.shared.script.take();
-    if let Some(script) = &lab.shared.suspended_script {
-        let text = format!("left the lesson \"{}\"; X resumes it", script.title);
-        lab.shared
-            .add_entry(JournalEntry::new(EntryKind::Lesson, Tone::Plain, text).by(Actor::User));
-    }
+fn leave_lesson(script: &mut Script, shared: &mut Shared) {
+    script.is_suspended = true;
+    let text = format!("left the lesson \"{}\"; X resumes it", script.title);
+    shared.add_entry(JournalEntry::new(EntryKind::Lesson, Tone::Plain, text).by(Actor::User));
 }
 
 /// Resumes the lesson where it was left. Its time limits restart.
-fn resume_lesson(lab: &mut Lab) {
-    let Some(mut script) = lab.shared.suspended_script.take() else {
-        return;
-    };
-
-    let now = lab.shared.now;
+fn resume_lesson(script: &mut Script, shared: &mut Shared) {
+    let now = shared.now;
     let is_sql = script.current_step().and_then(Step::query).is_some();
     match &mut script.progress {
         // Repeated SQL restarts.
@@ -80,15 +72,14 @@ fn resume_lesson(lab: &mut Lab) {
     }
 
     let text = format!("back at the lesson \"{}\"", script.title);
-    lab.shared
-        .add_entry(JournalEntry::new(EntryKind::Lesson, Tone::Plain, text).by(Actor::User));
-    lab.shared.script = Some(script);
+    shared.add_entry(JournalEntry::new(EntryKind::Lesson, Tone::Plain, text).by(Actor::User));
+    script.is_suspended = false;
 }
 
 impl LessonRunner<'_> {
     fn apply_playback_key(mut self, key: Playback) {
         match key {
-            Playback::Leave => leave_lesson(self.lab),
+            Playback::Leave => leave_lesson(self.script, &mut self.cluster.shared),
             Playback::Return => {}
             Playback::Next => self.go_to_next_text(),
             Playback::Back => self.go_to_previous_text(),
@@ -101,16 +92,16 @@ impl LessonRunner<'_> {
             Playback::Pass => self.pass_question_or_task(),
             Playback::GiveUp => self.give_up_task(),
             Playback::Jump(chapter) => self.jump_to_chapter(chapter),
-            Playback::Step(at) => self.jump_unless_blocked(at.min(self.script().steps.len().saturating_sub(1))),
+            Playback::Step(at) => self.jump_unless_blocked(at.min(self.script.steps.len().saturating_sub(1))),
             Playback::Restart => self.restart(),
             Playback::Auto => self.toggle_autoplay(),
-            Playback::Pace { faster } => self.script_mut().change_pace(faster),
+            Playback::Pace { faster } => self.script.change_pace(faster),
         }
     }
 
     fn toggle_autoplay(&mut self) {
         let now = self.now();
-        let script = self.script_mut();
+        let script = &mut *self.script;
         script.autoplay_since = match script.autoplay_since {
             Some(_) => None,
             None => Some(now),
@@ -118,23 +109,23 @@ impl LessonRunner<'_> {
     }
 
     fn keep_cluster(&mut self) {
-        if self.script().can_keep_cluster(self.now()) {
-            self.script_mut().keep_cluster();
+        if self.script.can_keep_cluster(self.now()) {
+            self.script.keep_cluster();
         }
     }
 
     /// Jumps to a step. A cluster on which no step has run needs no reset.
     fn start_at(&mut self, step: usize) {
-        let is_unused = self.script().started_at.is_none();
-        self.jump_unless_blocked(step.min(self.script().steps.len().saturating_sub(1)));
-        if is_unused && let Some(jump) = &mut self.script_mut().jump {
+        let is_unused = self.script.started_at.is_none();
+        self.jump_unless_blocked(step.min(self.script.steps.len().saturating_sub(1)));
+        if is_unused && let Some(jump) = &mut self.script.jump {
             jump.reset = Some(Vec::new());
         }
     }
 
     fn return_to_current_text(&mut self) {
         let now = self.now();
-        let script = self.script_mut();
+        let script = &mut *self.script;
         script.reread = None;
         // The reading time restarts.
         if let Some(since) = &mut script.autoplay_since {
@@ -145,8 +136,8 @@ impl LessonRunner<'_> {
     fn go_to_next_text(&mut self) {
         let now = self.now();
         let offers_rebuild =
-            self.script().offers_rebuild(now) && !self.lab.shared.has_old_rule(OldRule::DetoursAreKept);
-        let script = self.script_mut();
+            self.script.offers_rebuild(now) && !self.cluster.shared.has_old_rule(OldRule::DetoursAreKept);
+        let script = &mut *self.script;
         let is_learners_turn = matches!(script.progress, StepProgress::AwaitingLearner(_));
         if let Some(at) = script.reread {
             let next = (at + 1..script.current_index()).find(|i| script.steps[*i].is_text());
@@ -156,12 +147,12 @@ impl LessonRunner<'_> {
                 script.reread = next;
             }
         } else if offers_rebuild {
-            self.jump_to_step(self.script().step_to_retry());
+            self.jump_to_step(self.script.step_to_retry());
         } else if is_learners_turn && script.goal.is_already_reached {
             self.finish_step(true, "already done".to_owned());
         } else if (is_learners_turn && script.interfering_command.is_some()) || script.suspending_command(now).is_some()
         {
-            self.jump_to_step(self.script().current_index());
+            self.jump_to_step(self.script.current_index());
         } else if is_learners_turn {
             // The lab runs the command.
             script.progress = StepProgress::Running {
@@ -181,7 +172,7 @@ impl LessonRunner<'_> {
     }
 
     fn go_to_previous_text(&mut self) {
-        let script = self.script_mut();
+        let script = &mut *self.script;
         let from = script.displayed_text_index().unwrap_or(0);
         if let Some(previous) = (0..from).rev().find(|i| script.steps[*i].is_text()) {
             script.reread = Some(previous);
@@ -189,7 +180,7 @@ impl LessonRunner<'_> {
     }
 
     fn answer_question(&mut self, choice: usize) {
-        let script = self.script_mut();
+        let script = &mut *self.script;
         if !script.is_awaiting_answer() {
             return;
         }
@@ -204,7 +195,7 @@ impl LessonRunner<'_> {
     }
 
     fn pass_question_or_task(&mut self) {
-        let script = self.script_mut();
+        let script = &mut *self.script;
         if !script.can_pass() {
             return;
         }
@@ -218,7 +209,7 @@ impl LessonRunner<'_> {
     }
 
     fn show_next_hint(&mut self) {
-        let script = self.script_mut();
+        let script = &mut *self.script;
         if script.can_show_solution() {
             self.show_solution();
         } else if script.has_hints_left() {
@@ -229,7 +220,7 @@ impl LessonRunner<'_> {
     }
 
     fn restart(&mut self) {
-        let script = self.script_mut();
+        let script = &mut *self.script;
         script.started_at = None;
         script.hints_taken = 0;
         script.skipped_texts.clear();
@@ -239,7 +230,7 @@ impl LessonRunner<'_> {
     }
 
     fn jump_to_chapter(&mut self, chapter: usize) {
-        let first_step = self.script().chapters().nth(chapter).map(|(at, _)| at);
+        let first_step = self.script.chapters().nth(chapter).map(|(at, _)| at);
         if let Some(to) = first_step {
             self.jump_unless_blocked(to);
         }
@@ -248,7 +239,7 @@ impl LessonRunner<'_> {
     /// Jumps to a step. A forward jump that a student's copy can't make would only lose the learner's cluster, so it is
     /// refused.
     fn jump_unless_blocked(&mut self, target_step: usize) {
-        let script = self.script();
+        let script = &*self.script;
         let current = script.navigation_step_index();
         match script.jump_limit() {
             Some((limit, obstacle)) if limit <= current && current < target_step => {
@@ -260,12 +251,12 @@ impl LessonRunner<'_> {
 
     /// Takes the lesson to a step. If a jump is in progress, its reset serves this one too.
     fn jump_to_step(&mut self, target_step: usize) {
-        if self.script().needs_new_lab() {
+        if self.script.needs_new_lab() {
             let why = "the file's cluster has changed, so the lesson needs a new lab: Space opens it";
             return self.log_to_journal(Tone::Warn, why);
         }
 
-        let limit = self.script().jump_limit().filter(|(limit, _)| *limit < target_step);
+        let limit = self.script.jump_limit().filter(|(limit, _)| *limit < target_step);
         let to = limit.map_or(target_step, |(limit, _)| limit);
         let caveat = limit.map_or(String::new(), |(_, obstacle)| {
             format!(": a student's copy can't pass {obstacle}; your results are kept")
@@ -279,7 +270,7 @@ impl LessonRunner<'_> {
     }
 
     pub(super) fn start_jump(&mut self, target_step: usize, caveat: &str) {
-        let earlier_jump = self.script().jump.clone();
+        let earlier_jump = self.script.jump.clone();
         let what = if earlier_jump.is_some() {
             "going instead"
         } else {
@@ -291,7 +282,7 @@ impl LessonRunner<'_> {
             .and_then(|jump| jump.reset)
             .filter(|ops| self.is_in_progress(ops));
 
-        let script = self.script_mut();
+        let script = &mut *self.script;
         let passed = script.navigation_step_index().max(script.furthest)..target_step;
         let is_text = |at: &usize| script.steps.get(*at).is_some_and(Step::is_text);
         script.skipped_texts.extend(passed.filter(is_text));
@@ -330,7 +321,7 @@ impl LessonRunner<'_> {
     /// A step of the lab has failed. If the learner may be the cause, the lesson offers to rebuild the cluster and to
     /// run the step again; a second failure stands. Returns whether it does.
     pub(super) fn offer_rebuild_if_learner_acted(&mut self, why: &str) -> bool {
-        let script = self.script();
+        let script = &*self.script;
         // A presenter may have changed the cluster from outside the lab.
         let may_have_acted = script.learner_acted || (script.has_presenter && script.rebuilt_to != Some(script.at));
         let may_be_learners_fault = may_have_acted && script.is_interactive();
@@ -338,7 +329,7 @@ impl LessonRunner<'_> {
             return false;
         }
 
-        if self.lab.shared.has_old_rule(OldRule::RebuildsWithoutAsking) {
+        if self.cluster.shared.has_old_rule(OldRule::RebuildsWithoutAsking) {
             self.rebuild_and_retry(why);
         } else if script.mistake.is_none() {
             self.record_mistake(MistakeKind::StepFailed(why.to_owned()));
@@ -348,12 +339,12 @@ impl LessonRunner<'_> {
 
     /// The same for the failures that always ended the lesson in older recordings.
     pub(super) fn offer_rebuild_for_detour(&mut self, why: &str) -> bool {
-        !self.lab.shared.has_old_rule(OldRule::DetoursAreKept) && self.offer_rebuild_if_learner_acted(why)
+        !self.cluster.shared.has_old_rule(OldRule::DetoursAreKept) && self.offer_rebuild_if_learner_acted(why)
     }
 
     /// What the lab did in older recordings, which must replay as they were played.
     fn rebuild_and_retry(&mut self, why: &str) {
-        let script = self.script();
+        let script = &*self.script;
         // If the step is the learner's, they have already left it to the lab, so the jump runs it too.
         let target = if self.current_step().by_learner {
             script.at + 1
@@ -366,31 +357,31 @@ impl LessonRunner<'_> {
             format!("{why}; your own changes may be the cause, so the lab tries once more"),
         );
         self.jump_to_step(target);
-        self.script_mut().skipped_texts = skipped;
-        self.script_mut().last_error = Some(why.to_owned());
+        self.script.skipped_texts = skipped;
+        self.script.last_error = Some(why.to_owned());
     }
 
     /// A jump resets the cluster first. Returns whether the lesson may continue.
     pub(super) fn poll_reset_before_jump(&mut self) -> bool {
-        let Some(Jump { to, reset }) = self.script().jump.clone() else {
+        let Some(Jump { to, reset }) = self.script.jump.clone() else {
             return true;
         };
 
         match reset {
             // Another reset is in progress: this lesson waits for its end, and then resets once more.
-            None if self.lab.shared.is_resetting() => {}
+            None if self.cluster.shared.is_resetting() => {}
             None => {
                 self.mark_action_start();
                 match self.submit_command(&Command::RESET) {
-                    Ok(ops) => self.script_mut().jump = Some(Jump { to, reset: Some(ops) }),
+                    Ok(ops) => self.script.jump = Some(Jump { to, reset: Some(ops) }),
                     Err(why) => self.abort_jump(&why),
                 }
             }
             Some(ops) if self.is_in_progress(&ops) => {}
             Some(ops) if let Some(why) = self.first_error(&ops) => self.abort_jump(&why),
             Some(_) => {
-                if !self.script().is_fast_forwarding() {
-                    self.script_mut().jump = None;
+                if !self.script.is_fast_forwarding() {
+                    self.script.jump = None;
                 }
                 return true;
             }
@@ -403,7 +394,7 @@ impl LessonRunner<'_> {
             return;
         }
 
-        let script = self.script_mut();
+        let script = &mut *self.script;
         script.at = script.at.max(script.steps.len());
         script.jump = None;
         self.log_to_journal(Tone::Bad, format!("the lesson can't jump there: {why}"));

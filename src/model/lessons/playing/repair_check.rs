@@ -46,9 +46,9 @@ use crate::cluster::work::ledger::ids_union;
 use crate::lessons::condition::Condition;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::playing::checks::{CheckEvidence, WatchResult};
-use crate::lessons::script::{Experiment, ExperimentRequest, FailureKind, QueryRun, StepProgress, TestFailure};
+use crate::lessons::script::{Experiment, ExperimentRequest, FailureKind, QueryRun, Script, StepProgress, TestFailure};
 use crate::vocabulary::text::{clip_chars, joined};
-use crate::{Lab, Model, Node, NodeName, Stamp};
+use crate::{Model, Node, NodeName, Stamp};
 
 /// An experiment begins this long after the learner's last command, so that it doesn't come between pasted lines.
 const QUIET_MS: u64 = 1_000;
@@ -58,43 +58,32 @@ const RECOVERY_MS: u64 = 20_000;
 const QUOTE_CHARS: usize = 240;
 
 /// Stores the result of an experiment or a baseline, unless its step is over.
-pub(crate) fn on_test_result(lab: &mut Lab, run: QueryRun, result: Result<(), TestFailure>) -> Vec<Effect> {
-    if let Some(script) = lab.shared.lesson_mut()
-        && script.goal.test.running == Some(run)
-    {
-        script.goal.test.result = Some(result);
+pub(crate) fn on_test_result(lesson: &mut Script, run: QueryRun, result: Result<(), TestFailure>) {
+    if lesson.goal.test.running == Some(run) {
+        lesson.goal.test.result = Some(result);
     }
-    Vec::new()
 }
 
 /// Notes that a command in one of the learner's shells has begun or ended.
-pub(crate) fn on_shell_activity(lab: &mut Lab, busy_shell: Option<NodeName>) -> Vec<Effect> {
-    let now = lab.shared.now;
-    if let Some(script) = lab.shared.lesson_mut() {
-        script.goal.test.busy_shell = busy_shell;
-        script.goal.test.last_command_at = Some(now);
-    }
-    Vec::new()
+pub(crate) fn on_shell_activity(lesson: &mut Script, now: Stamp, busy_shell: Option<NodeName>) {
+    lesson.goal.test.busy_shell = busy_shell;
+    lesson.goal.test.last_command_at = Some(now);
 }
 
 /// Makes the test wait until the learner asks for it. A headless run has nobody to ask, so it only waits for a pause.
-pub(crate) fn on_shell_typing(lab: &mut Lab) -> Vec<Effect> {
-    let now = lab.shared.now;
-    match lab.shared.lesson_mut() {
-        Some(script) if script.is_interactive() => {
-            script.goal.has_learner_input = true;
-            script.goal.test.needs_request = true;
-        }
-        Some(script) => script.goal.test.last_command_at = Some(now),
-        None => {}
+pub(crate) fn on_shell_typing(lesson: &mut Script, now: Stamp) {
+    if lesson.is_interactive() {
+        lesson.goal.has_learner_input = true;
+        lesson.goal.test.needs_request = true;
+    } else {
+        lesson.goal.test.last_command_at = Some(now);
     }
-    Vec::new()
 }
 
 impl LessonRunner<'_> {
     pub(super) fn request_test(&mut self) {
         let now = self.now();
-        let test = &mut self.script_mut().goal.test;
+        let test = &mut self.script.goal.test;
         if test.passed.is_some() {
             // This only resumes the running test, and mustn't queue another.
             test.needs_request = false;
@@ -105,12 +94,12 @@ impl LessonRunner<'_> {
 
     /// Starts the test, unless it has failed and nothing was done since.
     pub(super) fn start_test_if_due(&mut self) {
-        if !self.script().goal.test.is_due() || self.is_learner_busy() {
+        if !self.script.goal.test.is_due() || self.is_learner_busy() {
             return;
         }
 
         let now = self.now();
-        let test = &mut self.script_mut().goal.test;
+        let test = &mut self.script.goal.test;
         test.passed = Some(0);
         test.started_at = Some(now);
         self.log_to_journal(
@@ -129,21 +118,21 @@ impl LessonRunner<'_> {
         let outcome = outcome.map_err(|failure| self.record_test_failure(failure));
         if outcome.is_ok() {
             // The learner has brought back whatever an earlier test missed.
-            if let Some(before) = self.script().goal.test.lost_writes_before {
-                self.script_mut().costs.lost_writes = before;
+            if let Some(before) = self.script.goal.test.lost_writes_before {
+                self.script.costs.lost_writes = before;
             }
 
-            let claims = joined(self.script().experiments().iter().map(Experiment::claim), ", ");
+            let claims = joined(self.script.experiments().iter().map(Experiment::claim), ", ");
             self.log_to_journal(Tone::Good, format!("the repair has passed its test: {claims}"));
         }
-        self.script_mut().goal.test.passed = None;
+        self.script.goal.test.passed = None;
         Some(outcome)
     }
 
     /// None while experiments are left.
     fn poll_experiments(&mut self) -> Option<Result<(), TestFailure>> {
         self.poll_fault_test();
-        let test = &mut self.script_mut().goal.test;
+        let test = &mut self.script.goal.test;
         if let Some(run) = test.running {
             let result = test.result.take()?;
             test.running = None;
@@ -151,10 +140,10 @@ impl LessonRunner<'_> {
             if let Err(failure) = result {
                 return Some(Err(self.with_logged_error(failure, run.asked)));
             }
-            self.script_mut().goal.test.passed = Some(run.index + 1);
+            self.script.goal.test.passed = Some(run.index + 1);
         }
 
-        let Some(experiment) = self.script().next_experiment() else {
+        let Some(experiment) = self.script.next_experiment() else {
             return Some(Ok(()));
         };
         if self.is_learner_busy() {
@@ -162,12 +151,12 @@ impl LessonRunner<'_> {
         }
 
         if let &Experiment::Fault { index, .. } = experiment {
-            self.begin_run(self.script().goal.test.passed?);
+            self.begin_run(self.script.goal.test.passed?);
             self.start_fault_test(index);
             return None;
         }
 
-        let model = self.lab.first_group();
+        let model = self.cluster.first_group();
         let stopped = model.nodes.iter().filter(|node| !node.is_running());
         let Some(primary) = model.primary.clone() else {
             return Some(Err(TestFailure::new(FailureKind::NodeBroken, "there is no primary")));
@@ -177,28 +166,28 @@ impl LessonRunner<'_> {
             primary,
             acknowledged: ids_union(&model.ledger.acked, &model.ledger.warned),
             stopped: stopped.map(|node| node.name.clone()).collect(),
-            healthy_before: self.script().healthy_before_task.clone(),
-            is_interactive: self.script().is_interactive(),
+            healthy_before: self.script.healthy_before_task.clone(),
+            is_interactive: self.script.is_interactive(),
         };
 
-        let run = self.begin_run(self.script().goal.test.passed?);
+        let run = self.begin_run(self.script.goal.test.passed?);
         self.effects.push(Effect::Experiment(run, Box::new(request)));
         None
     }
 
     pub(super) fn begin_run(&mut self, index: usize) -> QueryRun {
         let run = QueryRun {
-            step: self.script().at,
+            step: self.script.at,
             index,
             asked: self.now(),
         };
-        self.script_mut().goal.test.running = Some(run);
+        self.script.goal.test.running = Some(run);
         run
     }
 
     /// From now on, only new samples and answers count for the goal.
     pub(super) fn forget_goal_readings(&mut self) {
-        self.script_mut().goal.readings.clear();
+        self.script.goal.readings.clear();
         self.keep_step_waiting(StepProgress::Watching {
             since: self.now(),
             held: None,
@@ -218,11 +207,11 @@ impl LessonRunner<'_> {
     }
 
     fn is_learner_busy(&self) -> bool {
-        let test = &self.script().goal.test;
+        let test = &self.script.goal.test;
         let has_just_acted = test
             .last_command_at
             .is_some_and(|at| self.now().ms_since(at) < QUIET_MS);
-        let mut ops = self.lab.shared.ops.values();
+        let mut ops = self.cluster.shared.ops.values();
         let has_command = ops.any(|op| matches!(op.origin, CommandOrigin::User | CommandOrigin::External(_)));
         test.needs_request || test.busy_shell.is_some() || has_just_acted || has_command
     }
@@ -240,7 +229,7 @@ impl LessonRunner<'_> {
 
     /// Returns the sentence for the learner.
     fn record_test_failure(&mut self, mut failure: TestFailure) -> String {
-        let script = self.script_mut();
+        let script = &mut *self.script;
         let opening = if script.has_test_restarted() {
             "After a restart,"
         } else {

@@ -3,6 +3,7 @@
 use crate::Group;
 use crate::cluster::command::{Command, CommandOrigin};
 use crate::cluster::old_rules::OldRule;
+use crate::commands::effects::is_in_effect;
 use crate::lessons::playing::LessonRunner;
 use crate::lessons::playing::checks::WatchResult;
 
@@ -14,7 +15,7 @@ impl LessonRunner<'_> {
     /// has reached by itself, is left to `Space`: the learner may not have read the step's text yet.
     pub(super) fn finish_if_target_is_reached(&mut self) -> bool {
         let since = self.step_started_at();
-        if !self.script().is_learners_turn() {
+        if !self.script.is_learners_turn() {
             return false;
         }
 
@@ -25,14 +26,14 @@ impl LessonRunner<'_> {
         if !self.all_sampled_since(since) {
             // It takes no sample to know that a server is still up, and a quick learner may stop it before the next one.
             if !holds && self.only_asks_for_a_stop() {
-                self.script_mut().goal.was_missed = true;
+                self.script.goal.was_missed = true;
             }
             return false;
         }
 
         let is_explicit = self.current_step().has_target_state();
         let is_clusters_work = self.may_be_clusters_work();
-        let script = self.script_mut();
+        let script = &mut *self.script;
         script.goal.was_missed |= !holds;
         if holds && script.goal.was_missed && is_clusters_work {
             script.goal.is_already_reached = true;
@@ -45,7 +46,7 @@ impl LessonRunner<'_> {
             return false;
         }
 
-        let script = self.script_mut();
+        let script = &mut *self.script;
         script.action_started_at = since;
         script.interfering_command = None;
         script.learner_acted = true;
@@ -56,32 +57,37 @@ impl LessonRunner<'_> {
     /// Whether the step is done as soon as a certain server is out of service.
     fn only_asks_for_a_stop(&self) -> bool {
         let stops_node = |command: &Command| command.facts().node_taken_down().is_some();
-        !self.lab.shared.has_old_rule(OldRule::EarlyStopIsMissed)
+        !self.cluster.shared.has_old_rule(OldRule::EarlyStopIsMissed)
             && !self.current_step().has_target_state()
-            && self.script().expected_command().is_some_and(stops_node)
+            && self.script.expected_command().is_some_and(stops_node)
     }
 
     /// Whether the cluster can reach the target state by itself, and the lab has seen nothing of the learner in this turn.
     fn may_be_clusters_work(&self) -> bool {
-        let shared = &self.lab.shared;
+        let shared = &self.cluster.shared;
         if shared.has_old_rule(OldRule::ClusterEndsTurn) {
             return false;
         }
 
         // Without a failover manager, only a person stops or promotes a server, perhaps from outside the lab.
         let is_managed = |group: &Group| group.patroni.is_some() || group.detector.auto.is_some();
-        let can_happen = self.current_step().has_target_state() || self.lab.groups.iter().any(is_managed);
+        let can_happen = self.current_step().has_target_state() || self.cluster.groups.iter().any(is_managed);
         let has_other_client = shared.other_writers.last_active_at > Some(self.step_started_at());
-        can_happen && !self.script().goal.has_learner_input && !has_other_client
+        can_happen && !self.script.goal.has_learner_input && !has_other_client
     }
 
     /// Whether the step's target state holds, or without one, whether its command is in effect. None if samples can't
     /// show that, or if a query has no answer yet.
     fn target_state_holds(&self) -> Option<bool> {
-        let script = self.script();
+        let script = &*self.script;
         if !self.current_step().has_target_state() {
             let wanted = script.expected_command()?;
-            return wanted.is_in_effect(self.lab, self.step_started_at(), script.interfering_command.as_deref());
+            return is_in_effect(
+                &wanted,
+                self.cluster,
+                self.step_started_at(),
+                script.interfering_command.as_deref(),
+            );
         }
 
         let is_answered = script.goal.readings.iter().all(|reading| reading.answer.is_some());
@@ -91,7 +97,7 @@ impl LessonRunner<'_> {
     /// Whether a command of the learner is in progress: it may only be passing through the target state. SQL doesn't
     /// count, because a commit may wait for ever.
     fn is_learners_command_running(&self) -> bool {
-        self.lab.shared.ops.values().any(|op| {
+        self.cluster.shared.ops.values().any(|op| {
             matches!(op.origin, CommandOrigin::User | CommandOrigin::External(_))
                 && op.command.as_ref().is_some_and(|command| command.sql().is_none())
         })

@@ -16,25 +16,25 @@ const HEALTHY_LAG_BYTES: u64 = 1 << 20;
 
 impl LessonRunner<'_> {
     pub(super) fn poll_task_step(&mut self) -> bool {
-        if self.script().is_fast_forwarding() || self.lab.shared.has_old_rule(OldRule::TaskBeginsAtOnce) {
+        if self.script.is_fast_forwarding() || self.cluster.shared.has_old_rule(OldRule::TaskBeginsAtOnce) {
             return self.pass_text(String::new(), String::new());
         }
 
-        if self.script().progress == StepProgress::NotStarted {
+        if self.script.progress == StepProgress::NotStarted {
             self.keep_step_waiting(StepProgress::Watching {
                 since: self.now(),
                 held: None,
             });
         }
 
-        if self.script().drill.is_some() && !self.script().goal.was_missed {
+        if self.script.drill.is_some() && !self.script.goal.was_missed {
             if !self.poll_fault() {
                 return false;
             }
-            self.script_mut().goal.was_missed = true;
+            self.script.goal.was_missed = true;
 
-            let observation = CostSample::of(self.lab.first_group());
-            self.script_mut().costs.begin_attempt(observation);
+            let observation = CostSample::of(self.cluster.first_group());
+            self.script.costs.begin_attempt(observation);
         }
 
         if !self.coming_goal().experiments.is_empty() && !self.poll_baseline() {
@@ -44,7 +44,7 @@ impl LessonRunner<'_> {
     }
 
     fn coming_goal(&self) -> &Step {
-        let script = self.script();
+        let script = &*self.script;
         &script.steps[script.goal_step_of_task(script.at)]
     }
 
@@ -53,7 +53,7 @@ impl LessonRunner<'_> {
         let StepKind::Goal { within_ms, .. } = self.coming_goal().kind else {
             return true;
         };
-        self.poll_queries_of(self.script().goal_step_of_task(self.script().at));
+        self.poll_queries_of(self.script.goal_step_of_task(self.script.at));
 
         let now = self.now();
         let since = self.step_started_at();
@@ -66,7 +66,7 @@ impl LessonRunner<'_> {
             return now.ms_since(unmet_since) >= FAULT_SHOWN_MS;
         }
 
-        if now.ms_since(since) < self.lab.shared.extended_since(since, within_ms) {
+        if now.ms_since(since) < self.cluster.shared.extended_since(since, within_ms) {
             return self.keep_step_waiting(StepProgress::Watching { since, held: None });
         }
         self.log_to_journal(
@@ -78,15 +78,19 @@ impl LessonRunner<'_> {
 
     fn is_coming_goal_unmet(&self) -> bool {
         let goal = self.coming_goal();
-        let mut queries = goal.queries.iter().zip(&self.script().goal.readings);
+        let mut queries = goal.queries.iter().zip(&self.script.goal.readings);
         let is_query_unmet = queries.any(|(query, reading)| reading.answer.is_some() && !query.is_met(Some(reading)));
-        is_query_unmet || goal.conditions().iter().any(|condition| !self.lab.check(condition).0)
+        is_query_unmet
+            || goal
+                .conditions()
+                .iter()
+                .any(|condition| !condition.check(self.cluster).0)
     }
 
     /// Whether the primary's rows and the list of healthy nodes are saved.
     fn poll_baseline(&mut self) -> bool {
-        if self.script().goal.test.running.is_none() {
-            let model = self.lab.first_group();
+        if self.script.goal.test.running.is_none() {
+            let model = self.cluster.first_group();
             let primary = model.primary_node().filter(|node| node.is_responding());
             let primary = primary.map(|node| node.name.clone());
             let run = self.begin_run(0);
@@ -94,11 +98,11 @@ impl LessonRunner<'_> {
         }
 
         // A failure is reported by the experiment that needs the rows.
-        if self.script_mut().goal.test.result.take().is_none() {
+        if self.script.goal.test.result.take().is_none() {
             return false;
         }
 
-        self.script_mut().healthy_before_task = healthy_nodes(self.lab.first_group());
+        self.script.healthy_before_task = healthy_nodes(self.cluster.first_group());
         true
     }
 }

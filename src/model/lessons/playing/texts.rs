@@ -14,7 +14,7 @@ impl LessonRunner<'_> {
     /// empty, the conditions' values are reported.
     pub(super) fn poll_text_step(&mut self, report_detail: String) -> bool {
         let conditions = self.current_step().holds.clone();
-        if let StepProgress::Reading(_) = self.script().progress {
+        if let StepProgress::Reading(_) = self.script.progress {
             if !conditions.is_empty() && self.suspend_while_broken(&conditions) {
                 return false;
             }
@@ -38,7 +38,7 @@ impl LessonRunner<'_> {
             wording = evidence.wording;
         }
 
-        if self.script().is_interactive() {
+        if self.script.is_interactive() {
             return self.keep_step_waiting(StepProgress::Reading(self.now()));
         }
 
@@ -48,9 +48,9 @@ impl LessonRunner<'_> {
     /// Tracks the conditions while their text is shown. If a user's command broke one, the lesson is suspended until it
     /// holds again. Returns whether the lesson is suspended.
     fn suspend_while_broken(&mut self, conditions: &[Condition]) -> bool {
-        let holds = conditions.iter().all(|condition| self.lab.check(condition).0);
+        let holds = conditions.iter().all(|condition| condition.check(self.cluster).0);
         let now = self.now();
-        let script = self.script_mut();
+        let script = &mut *self.script;
         if !holds {
             script.condition_broken_at.get_or_insert(now);
         } else if script.condition_broken_at.take().is_some() {
@@ -61,20 +61,20 @@ impl LessonRunner<'_> {
 
     /// Whether autoplay has shown the text for long enough.
     pub(super) fn is_reading_time_over(&self) -> bool {
-        self.script()
+        self.script
             .autoplay_left_and_total_ms(self.now())
             .is_some_and(|(left, _)| left == 0)
     }
 
     /// Asks a question. It waits for the answer only if the lesson is interactive.
     pub(super) fn poll_question_step(&mut self, question: &QuizQuestion) -> bool {
-        if self.script().is_awaiting_answer() {
+        if self.script.is_awaiting_answer() {
             return false;
         }
-        if self.script().is_interactive() {
+        if self.script.is_interactive() {
             return self.keep_step_waiting(StepProgress::Asking(self.now()));
         }
-        self.script_mut().record_given_away();
+        self.script.record_given_away();
         self.pass_text(format!("{} choices", question.choices.len()), String::new())
     }
 }

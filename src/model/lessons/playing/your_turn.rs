@@ -4,18 +4,22 @@
 
 use crate::cluster::command::{Command, Sql};
 use crate::cluster::journal::Tone;
-use crate::cluster::messages::Effect;
 use crate::cluster::old_rules::OldRule;
 use crate::commands::routing;
 use crate::lessons::playing::{LessonRunner, detours};
 use crate::lessons::script::{Script, Step, StepProgress};
-use crate::{Group, Lab, OpId};
+use crate::{Cluster, Group, OpId, Stamp};
 
 /// Handles a user's command, which started these operations. If the lesson asked for it, it counts as the lesson's
 /// action. Otherwise the cluster may no longer match the lesson, and the journal says what was expected and how to undo
 /// the command.
-pub(crate) fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], undo: Option<Command>) {
-    let Some(script) = lab.shared.lesson() else { return };
+pub(crate) fn on_user_command(
+    script: &mut Script,
+    cluster: &mut Cluster,
+    command: &Command,
+    ops: &[OpId],
+    undo: Option<Command>,
+) {
     if script.is_over() {
         return;
     }
@@ -25,40 +29,40 @@ pub(crate) fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], un
     let mut earlier_commands = script.steps.iter().take(script.at).flat_map(Step::commands);
     let changes_lab = !command.facts().read_only || (is_watch(command) && earlier_commands.any(is_watch));
 
-    let Some(mut runner) = LessonRunner::for_active_lesson(lab) else {
+    let Some(mut runner) = LessonRunner::if_playing(script, cluster) else {
         if changes_lab {
-            detours::record_command(&mut lab.shared, command, ops, undo.as_ref());
+            detours::record_command(script, &cluster.shared, command, ops, undo.as_ref());
         }
         return;
     };
-    let script = runner.script();
-    let names = || runner.lab.groups.iter().flat_map(Group::node_names);
+    let script = &*runner.script;
+    let names = || runner.cluster.groups.iter().flat_map(Group::node_names);
     let is_wanted = |wanted: &Command| wanted.is_equivalent(command, names());
     let is_expected = script.expected_command().is_some_and(is_wanted);
     let is_late =
-        !runner.lab.shared.has_old_rule(OldRule::ClusterEndsTurn) && late_command(script).is_some_and(is_wanted);
+        !runner.cluster.shared.has_old_rule(OldRule::ClusterEndsTurn) && late_command(script).is_some_and(is_wanted);
     let wrong_node = script
         .expected_command()
         .and_then(|wanted| describe_wrong_node(wanted, command));
-    runner.script_mut().last_error = wrong_node;
-    runner.script_mut().goal.has_learner_input = true;
+    runner.script.last_error = wrong_node;
+    runner.script.goal.has_learner_input = true;
 
-    if runner.script().is_learners_turn() {
-        runner.script_mut().record_learners_sql(command, ops);
+    if runner.script.is_learners_turn() {
+        runner.script.record_learners_sql(command, ops);
     }
 
     if is_expected {
         runner.mark_action_start();
-        runner.script_mut().goal.is_learners_attempt = true;
-        runner.script_mut().progress = StepProgress::Running {
+        runner.script.goal.is_learners_attempt = true;
+        runner.script.progress = StepProgress::Running {
             index: 0,
             ops: Some(ops.to_vec()),
             since: runner.now(),
         };
     } else if changes_lab {
-        runner.script_mut().learner_acted = true;
+        runner.script.learner_acted = true;
         if !is_late {
-            detours::record_command(&mut runner.lab.shared, command, ops, undo.as_ref());
+            detours::record_command(runner.script, &runner.cluster.shared, command, ops, undo.as_ref());
         }
         // SQL and shell commands are no deviation: their effect is unknown, and they may only read.
         if !command.is_by_hand() && !is_late {
@@ -68,9 +72,7 @@ pub(crate) fn on_user_command(lab: &mut Lab, command: &Command, ops: &[OpId], un
 }
 
 /// Adds a command to the learner's record. Unless it was refused, it also asks for the test of their repair.
-pub(crate) fn record_learners_command(lab: &mut Lab, command: &Command, is_refused: bool) {
-    let now = lab.shared.now;
-    let Some(script) = lab.shared.lesson_mut() else { return };
+pub(crate) fn record_learners_command(script: &mut Script, now: Stamp, command: &Command, is_refused: bool) {
     script.record_command(now, command, is_refused);
     if !is_refused && !command.is_why() && !script.experiments().is_empty() {
         script.goal.test.request(now);
@@ -107,19 +109,16 @@ fn describe_wrong_node(wanted: &Command, given: &Command) -> Option<String> {
 }
 
 /// Records that a shell was opened: from now on the learner may change the cluster unseen.
-pub(crate) fn on_shell_opened(lab: &mut Lab) -> Vec<Effect> {
-    if let Some(script) = lab.shared.lesson_mut() {
-        script.learner_acted = true;
+pub(crate) fn on_shell_opened(lesson: &mut Script) {
+    lesson.learner_acted = true;
+    if lesson.interactive {
+        lesson.learner.shells += 1;
     }
-    if let Some(script) = lab.shared.lesson_mut().filter(|script| script.interactive) {
-        script.learner.shells += 1;
-    }
-    Vec::new()
 }
 
 impl LessonRunner<'_> {
     fn record_deviation(&mut self, command: &Command, undo: Option<Command>) {
-        let script = self.script_mut();
+        let script = &mut *self.script;
         if let Some(undo) = &undo
             && script.deviating_command == Some(undo.to_string())
         {
@@ -139,14 +138,14 @@ impl LessonRunner<'_> {
         {
             let back = undo.map_or(String::new(), |undo| format!("`{undo}` undoes yours, and "));
             let text = format!("the lesson asks for `{wanted}`, not for `{command}`: {back}`[` restarts the chapter");
-            self.script_mut().last_error = Some(format!("this step asks for {wanted}, not for {command}"));
+            self.script.last_error = Some(format!("this step asks for {wanted}, not for {command}"));
             self.log_to_journal(Tone::Plain, text);
         }
     }
 
     /// Whether the learner runs this step's command. With autoplay the lab runs it.
     fn is_learner_action(&self, step_index: usize) -> bool {
-        let script = self.script();
+        let script = &*self.script;
         script.steps.get(step_index).is_some_and(|step| step.by_learner)
             && script.autoplay_since.is_none()
             && script.is_interactive()
@@ -154,39 +153,39 @@ impl LessonRunner<'_> {
 
     /// Whether the next step is the learner's action: the text before it stays on the screen meanwhile.
     pub(super) fn is_next_step_learner_action(&self) -> bool {
-        self.is_learner_action(self.script().at + 1)
+        self.is_learner_action(self.script.at + 1)
     }
 
     /// Whether the lesson waits for the learner's action. Autoplay runs the command itself after the reading time.
     pub(super) fn waits_for_learner(&mut self) -> bool {
-        if self.script().progress == StepProgress::NotStarted && self.is_learner_action(self.script().at) {
+        if self.script.progress == StepProgress::NotStarted && self.is_learner_action(self.script.at) {
             let resolve = |command: &Command| {
-                routing::resolve_primary(self.lab.first_group(), command).unwrap_or(command.clone())
+                routing::resolve_primary(self.cluster.first_group(), command).unwrap_or(command.clone())
             };
-            self.script_mut().goal.turn_commands = self.current_step().commands().iter().map(resolve).collect();
-            self.script_mut().progress = StepProgress::AwaitingLearner(self.now());
+            self.script.goal.turn_commands = self.current_step().commands().iter().map(resolve).collect();
+            self.script.progress = StepProgress::AwaitingLearner(self.now());
             return true;
         }
-        matches!(self.script().progress, StepProgress::AwaitingLearner(_)) && !self.is_reading_time_over()
+        matches!(self.script.progress, StepProgress::AwaitingLearner(_)) && !self.is_reading_time_over()
     }
 
     /// Handles a failed check or action: if the learner has deviated from the lesson, the lesson is suspended instead
     /// of ending. Returns whether it is suspended.
     pub(super) fn suspend_if_learner_deviated(&mut self) -> bool {
-        if !self.script().is_interactive() || self.is_step_in_shown_solution() || self.script().has_given_up {
+        if !self.script.is_interactive() || self.is_step_in_shown_solution() || self.script.has_given_up {
             return false;
         }
-        let Some(command) = self.script().deviating_command.clone() else {
+        let Some(command) = self.script.deviating_command.clone() else {
             return false;
         };
 
-        if self.script().condition_broken_at.is_none() {
+        if self.script.condition_broken_at.is_none() {
             let text = "was not part of the lesson. The lesson is paused: Space resets the cluster and resumes it.";
             self.log_to_journal(Tone::Plain, format!("`{command}` {text}"));
         }
 
-        self.script_mut().condition_broken_at = Some(self.now());
-        self.script_mut().interfering_command = Some(command);
+        self.script.condition_broken_at = Some(self.now());
+        self.script.interfering_command = Some(command);
         true
     }
 }

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::lessons::script::{HandIn, Script, StepRecord};
+use crate::cluster::decisions::step_record::StepRecord;
+use crate::lessons::script::{HandIn, Script};
 
 /// An unfinished attempt at a lesson.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,23 +1,7 @@
 //! What a lesson hides at the moment, because it would answer a task or a question.
 
+use crate::cluster::lesson_policy::Disclosure;
 use crate::lessons::script::{Script, StepKind};
-
-/// The default hides nothing, as in a sandbox.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Disclosure {
-    /// The screen only has the lesson and the shells. Asking `why` ends that for the task.
-    pub hides_panels: bool,
-    /// The lab is breaking the cluster for a task that hides how, so nothing says what it is doing.
-    pub hides_preparation: bool,
-    /// A fault would be the answer to the task, so the screen only shows symptoms.
-    pub hides_faults: bool,
-    /// The causes of problems would give the task away, and the learner hasn't asked for them.
-    pub hides_causes: bool,
-    /// Warnings and advice could answer a task, or a question that is open or still to come.
-    pub hides_diagnosis: bool,
-    /// A task is open and has shown no hint yet, so nothing is highlighted for it.
-    pub hides_highlights: bool,
-}
 
 impl Script {
     pub fn disclosure(&self) -> Disclosure {

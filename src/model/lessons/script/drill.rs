@@ -22,7 +22,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::lessons::script::{Script, Solver, StepKind, StepRecord};
+use crate::cluster::decisions::step_record::{Solver, StepRecord};
+use crate::lessons::script::{Script, StepKind};
 
 /// The variant that a play of a drill has drawn.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,9 +1,8 @@
 //! Questions and their answers. While a question is asked, the screen hides what would answer it.
 
-use std::ops::Range;
-
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::lesson_policy::HiddenEntries;
 use crate::lessons::script::{Script, Step, StepKind, StepProgress};
 
 /// A question to the learner.
@@ -21,32 +20,6 @@ pub struct QuizQuestion {
 impl QuizQuestion {
     pub fn correct_choice(&self) -> &str {
         self.choices.get(self.answer).map_or("", String::as_str)
-    }
-}
-
-/// Numbers of journal entries that a learner may not see now.
-#[derive(Debug)]
-pub struct HiddenEntries {
-    /// The preparation of a task. It starts at 0.
-    task: Range<usize>,
-    /// What was done for the question that is being asked.
-    question: Range<usize>,
-}
-
-impl HiddenEntries {
-    /// Whether this entry is hidden.
-    pub fn contains(&self, entry: usize) -> bool {
-        self.task.contains(&entry) || self.question.contains(&entry)
-    }
-
-    /// The nearest entry that is not hidden; an earlier one, if there is any.
-    pub(crate) fn nearest_visible_entry(&self, entry: usize) -> usize {
-        let Self { task, question } = self;
-        match entry.max(task.end) {
-            n if !question.contains(&n) => n,
-            _ if question.start > task.end => question.start - 1,
-            _ => question.end,
-        }
     }
 }
 
@@ -132,29 +105,5 @@ impl Script {
             task: 0..self.first_visible_journal_entry(),
             question,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nearest_skips_hidden_entries() {
-        let hidden = HiddenEntries {
-            task: 0..3,
-            question: 5..8,
-        };
-        let nearest: Vec<usize> = (0..10).map(|n| hidden.nearest_visible_entry(n)).collect();
-        assert_eq!(nearest, [3, 3, 3, 3, 4, 4, 4, 4, 8, 9]);
-        assert!(nearest.iter().all(|n| !hidden.contains(*n)));
-        assert_eq!(
-            HiddenEntries {
-                task: 0..0,
-                question: 0..2
-            }
-            .nearest_visible_entry(1),
-            2
-        );
     }
 }

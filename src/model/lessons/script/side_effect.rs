@@ -1,5 +1,6 @@
 //! What the learner has broken while they worked on a guided step. The step's own advice doesn't foresee that.
 
+use crate::Diagnoser;
 use crate::Model;
 use crate::cluster::symptom::Symptom;
 use crate::diagnosis::findings::{Cause, Finding};
@@ -29,11 +30,11 @@ impl Script {
             |finding: &Finding| matches!(finding.symptom, Symptom::Diverged | Symptom::SecondPrimary);
         let is_side_effect = |finding: &Finding| {
             let is_error = matches!(finding.cause, Cause::Logged(_) | Cause::ClientError(_));
-            let is_new = !model.has_lasted(finding, step_ms.saturating_sub(LASTING_MS).max(1));
-            (is_error || has_changed_history(finding)) && is_new && model.has_lasted(finding, LASTING_MS)
+            let is_new = !Diagnoser(model).has_lasted(finding, step_ms.saturating_sub(LASTING_MS).max(1));
+            (is_error || has_changed_history(finding)) && is_new && Diagnoser(model).has_lasted(finding, LASTING_MS)
         };
 
-        let finding = model.problems().into_iter().find(is_side_effect)?;
+        let finding = Diagnoser(model).problems().into_iter().find(is_side_effect)?;
         Some(SideEffect {
             summary: finding.summary(),
             has_changed_history: has_changed_history(&finding),

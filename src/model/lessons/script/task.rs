@@ -2,24 +2,10 @@
 
 use std::ops::Range;
 
-use crate::cluster::command::Command;
-use crate::lessons::script::{LEFT_TO_LEARNER, Script, Solver, Step, StepKind};
+use crate::cluster::decisions::step_record::Solver;
+use crate::lessons::script::{LEFT_TO_LEARNER, Script, Step, StepKind};
 
 impl Script {
-    /// Why the learner may not run this command now: the task allows only the shell and SQL.
-    pub(crate) fn why_task_refuses(&self, command: &Command) -> Option<String> {
-        let is_learners_attempt = self.is_interactive() && !self.showing_solution;
-        let is_restricted = is_learners_attempt && self.current_step().is_some_and(|step| step.shell_only);
-        if is_restricted && command.is_shortcut() {
-            return Some("this task allows no lab commands that change the cluster: use the shell and SQL".to_owned());
-        }
-
-        // The result of any other command could show what the hidden panels do.
-        let is_allowed = command.is_by_hand() || command.is_why();
-        (is_restricted && self.disclosure().hides_panels && !is_allowed)
-            .then(|| "this task gives you only the shells; `why` opens the panels, and counts as a hint".to_owned())
-    }
-
     /// The first step of the lab's solution for the current goal, if it has one.
     pub(crate) fn first_solution_step(&self) -> Option<usize> {
         if !self.has_open_task() {

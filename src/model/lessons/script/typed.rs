@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::command::{Command, ShellLine};
 use crate::cluster::log::logged_errors::Activity;
 use crate::commands::ByHand;
+use crate::commands::by_hand::by_hand;
+use crate::commands::effects::has_observable_effect;
 use crate::lessons::script::{HighlightTarget, Script, Step, StepKind};
 use crate::{Model, NodeName};
 
@@ -23,8 +25,8 @@ impl Script {
     /// The lab command of the learner's turn as real commands, if typing them completes the turn.
     pub fn turn_by_hand(&self, model: Model) -> Option<ByHand> {
         let command = self.expected_command()?;
-        let is_recognised = command.has_observable_effect() || self.current_step()?.has_target_state();
-        if is_recognised { command.by_hand(model) } else { None }
+        let is_recognised = has_observable_effect(&command) || self.current_step()?.has_target_state();
+        if is_recognised { by_hand(&command, model) } else { None }
     }
 
     /// Whether the turn is a DBA's work, so that the screen asks for its real commands, and not for the lab's key.

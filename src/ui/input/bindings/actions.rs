@@ -8,7 +8,7 @@ use replab_model::cluster::messages::Playback;
 use replab_model::cluster::network::links::{LinkEnd, LinkFaultKind, LinkSelector};
 use replab_model::cluster::nodes::sample::NodeState;
 use replab_model::lessons::script::{Script, Step, StepProgress};
-use replab_model::{Lab, LabStage, Model, NodeName};
+use replab_model::{Lab, LabModel, LabStage, NodeName};
 
 use crate::input::DOUBLE_PRESS_MS;
 use crate::input::keys::{Intent, Key, QuitMode};
@@ -20,29 +20,25 @@ use crate::windows::confirm::{ConfirmWindow, Confirmation};
 use crate::windows::cursor::{clamped_index, wrapped_index};
 use crate::windows::steps::StepsWindow;
 
-pub(crate) fn selected_node_name(model: Model, view: &View) -> KeyResult<NodeName> {
+pub(crate) fn selected_node_name(model: LabModel, view: &View) -> KeyResult<NodeName> {
     Ok(view.require_selected_node(model)?.name.clone())
 }
 
-pub(crate) fn running_lesson(model: Model<'_>) -> KeyResult<&Script> {
-    model
-        .shared
-        .script
-        .as_ref()
-        .ok_or_else(|| "no lesson is running".to_owned())
+pub(crate) fn running_lesson(model: LabModel<'_>) -> KeyResult<&Script> {
+    model.script().ok_or_else(|| "no lesson is running".to_owned())
 }
 
-pub(crate) fn toggle_freeze(model: Model, view: &View) -> KeyResult<Command> {
+pub(crate) fn toggle_freeze(model: LabModel, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
     let action = if node.is_frozen() {
         PowerAction::Thaw
     } else {
         PowerAction::Freeze
     };
-    Ok(action.command_for(node.name.clone()))
+    Ok(Command::power(action, node.name.clone()))
 }
 
-pub(crate) fn promote(model: Model, view: &View) -> KeyResult<Command> {
+pub(crate) fn promote(model: LabModel, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
     if model.primary.as_ref() == Some(&node.name) && node.has_failed() {
         return Err(format!(
@@ -53,11 +49,11 @@ pub(crate) fn promote(model: Model, view: &View) -> KeyResult<Command> {
     Ok(HandoverCommand::Promote(node.name.clone()).into())
 }
 
-pub(crate) fn stop_or_start(model: Model, view: &View) -> KeyResult<Command> {
+pub(crate) fn stop_or_start(model: LabModel, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
     // Pressing the key twice must not undo it.
     let has_just_changed = node.state_set_by.is_some() && model.shared.now.ms_since(node.state_since) < DOUBLE_PRESS_MS;
-    if model.shared.script.is_none()
+    if model.script().is_none()
         && node.is_running()
         && (has_just_changed || model.pending_start_of(&node.name).is_some())
     {
@@ -66,10 +62,10 @@ pub(crate) fn stop_or_start(model: Model, view: &View) -> KeyResult<Command> {
 
     let is_down = matches!(node.state, NodeState::Exited(_) | NodeState::Created);
     let action = if is_down { PowerAction::Start } else { PowerAction::Stop };
-    Ok(action.command_for(node.name.clone()))
+    Ok(Command::power(action, node.name.clone()))
 }
 
-pub(crate) fn toggle_cut(model: Model, view: &View) -> KeyResult<Command> {
+pub(crate) fn toggle_cut(model: LabModel, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
     let name = LinkEnd::from(node.name.clone());
     let (others, link) = if let Some(upstream) = topology::upstream(node) {
@@ -96,7 +92,7 @@ pub(crate) fn toggle_cut(model: Model, view: &View) -> KeyResult<Command> {
 }
 
 /// The primaries of other groups that this node publishes to or subscribes to.
-fn primaries_linked_with(model: Model, node: &NodeName) -> Vec<LinkEnd> {
+fn primaries_linked_with(model: LabModel, node: &NodeName) -> Vec<LinkEnd> {
     let linked = model.linked_nodes().into_iter();
     let others = linked.filter(|other| model.node(other).is_none() && model.group_name.is_some());
     if model.primary.as_ref() == Some(node) {
@@ -106,7 +102,7 @@ fn primaries_linked_with(model: Model, node: &NodeName) -> Vec<LinkEnd> {
     }
 }
 
-pub(crate) fn toggle_replay_pause(model: Model, view: &View) -> KeyResult<Command> {
+pub(crate) fn toggle_replay_pause(model: LabModel, view: &View) -> KeyResult<Command> {
     let node = view.require_selected_node(model)?;
     let paused = node.sample.as_ref().is_some_and(|s| s.replay_paused);
     let name = node.name.clone();
@@ -125,13 +121,13 @@ pub(crate) fn toggle_replay_pause(model: Model, view: &View) -> KeyResult<Comman
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "it is a key handler")]
-pub(crate) fn next_commit_level(model: Model, _: &View) -> KeyResult<Command> {
+pub(crate) fn next_commit_level(model: LabModel, _: &View) -> KeyResult<Command> {
     let writer = &model.writer;
     let current = writer.plan.level.unwrap_or(writer.default_level.level);
     Ok(WorkloadCommand::Commit(writer.choice_for(current.next_level_wrapping())).into())
 }
 
-pub(crate) fn add_standby(model: Model, view: &View) -> KeyResult<Command> {
+pub(crate) fn add_standby(model: LabModel, view: &View) -> KeyResult<Command> {
     let selected = selected_node_name(model, view)?;
     let free = (1..1_000)
         .filter_map(|n| format!("s{n}").parse::<NodeName>().ok())
@@ -143,14 +139,14 @@ pub(crate) fn add_standby(model: Model, view: &View) -> KeyResult<Command> {
     Ok(MemberCommand::Add { name, from }.into())
 }
 
-pub(crate) fn cancel_waiting_commit(model: Model, _: &View) -> KeyResult<Command> {
+pub(crate) fn cancel_waiting_commit(model: LabModel, _: &View) -> KeyResult<Command> {
     if model.commits_awaiting_standby().is_empty() {
         return Err("no commit is waiting for a standby".to_owned());
     }
     Ok(RuleCommand::Cancel.into())
 }
 
-pub(crate) fn heal_all(model: Model, _: &View) -> KeyResult<Command> {
+pub(crate) fn heal_all(model: LabModel, _: &View) -> KeyResult<Command> {
     if !model.lab_faults().is_empty() {
         return Ok(Command::HEAL);
     }
@@ -161,7 +157,7 @@ pub(crate) fn heal_all(model: Model, _: &View) -> KeyResult<Command> {
     })
 }
 
-pub(crate) fn open_history(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn open_history(model: LabModel, _: &mut View) -> KeyResult<Option<Intent>> {
     if model.shared.stage == LabStage::Live {
         Ok(Some(Intent::Past))
     } else {
@@ -169,14 +165,14 @@ pub(crate) fn open_history(model: Model, _: &mut View) -> KeyResult<Option<Inten
     }
 }
 
-pub(crate) fn report_learner_is_stuck(_: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn report_learner_is_stuck(_: LabModel, view: &mut View) -> KeyResult<Option<Intent>> {
     if view.pair.is_none() {
         return Err("this lab hasn't joined a class (--join)".to_owned());
     }
     Ok(Some(Intent::Stuck))
 }
 
-pub(crate) fn next_step(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn next_step(model: LabModel, view: &mut View) -> KeyResult<Option<Intent>> {
     if let Some(why) = why_next_step_is_blocked(model, view) {
         return Err(why);
     }
@@ -202,7 +198,7 @@ pub(crate) fn next_step(model: Model, view: &mut View) -> KeyResult<Option<Inten
     Ok(Some(Intent::Play(playback)))
 }
 
-pub(crate) fn keep_cluster(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn keep_cluster(model: LabModel, _: &mut View) -> KeyResult<Option<Intent>> {
     let script = running_lesson(model)?;
     if script.can_keep_cluster(model.shared.now) {
         Ok(Some(Intent::Play(Playback::KeepCluster)))
@@ -213,8 +209,8 @@ pub(crate) fn keep_cluster(model: Model, _: &mut View) -> KeyResult<Option<Inten
     }
 }
 
-pub(crate) fn why_next_step_is_blocked(model: Model, view: &View) -> Option<String> {
-    let Some(script) = &model.shared.script else {
+pub(crate) fn why_next_step_is_blocked(model: LabModel, view: &View) -> Option<String> {
+    let Some(script) = model.script() else {
         return running_lesson(model).err();
     };
 
@@ -244,8 +240,8 @@ pub(crate) fn why_next_step_is_blocked(model: Model, view: &View) -> Option<Stri
 }
 
 /// The keys that answer, change the pace or go to a chapter; None for other keys, and where no lesson plays.
-pub(crate) fn lesson_playback_for_key(model: Model, key: Key) -> Option<Playback> {
-    let script = model.shared.script.as_ref()?;
+pub(crate) fn lesson_playback_for_key(model: LabModel, key: Key) -> Option<Playback> {
+    let script = model.script()?;
     let chapter = |step: usize| script.chapters().position(|(at, _)| at == step);
     match key {
         Key::Char(digit @ '1'..='9') if script.is_awaiting_answer() => {
@@ -259,7 +255,7 @@ pub(crate) fn lesson_playback_for_key(model: Model, key: Key) -> Option<Playback
     }
 }
 
-pub(crate) fn go_back_to_previous_text(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn go_back_to_previous_text(model: LabModel, view: &mut View) -> KeyResult<Option<Intent>> {
     let script = running_lesson(model)?;
     let from = script.reread.unwrap_or(script.current_index()).min(script.steps.len());
     if !script.steps[..from].iter().any(Step::is_text) {
@@ -269,14 +265,14 @@ pub(crate) fn go_back_to_previous_text(model: Model, view: &mut View) -> KeyResu
     Ok(Some(Intent::Play(Playback::Back)))
 }
 
-pub(crate) fn test_repair(model: Model, _: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn test_repair(model: LabModel, _: &mut View) -> KeyResult<Option<Intent>> {
     if running_lesson(model)?.experiments().is_empty() {
         return Err("there is no repair to test here".to_owned());
     }
     Ok(Some(Intent::Play(Playback::Test)))
 }
 
-pub(crate) fn show_next_hint(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn show_next_hint(model: LabModel, view: &mut View) -> KeyResult<Option<Intent>> {
     let script = running_lesson(model)?;
     match script.current_step().map(|s| s.hints.len()) {
         Some(n) if n > script.hints || script.can_show_solution() => {
@@ -295,7 +291,7 @@ pub(crate) fn show_next_hint(model: Model, view: &mut View) -> KeyResult<Option<
     }
 }
 
-pub(crate) fn toggle_autoplay(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn toggle_autoplay(model: LabModel, view: &mut View) -> KeyResult<Option<Intent>> {
     let script = running_lesson(model)?;
     if script.is_over() {
         return Err("the lesson is over".to_owned());
@@ -310,12 +306,12 @@ pub(crate) fn toggle_autoplay(model: Model, view: &mut View) -> KeyResult<Option
     Ok(Some(Intent::Play(Playback::Auto)))
 }
 
-pub(crate) fn leave_or_resume_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn leave_or_resume_lesson(model: LabModel, view: &mut View) -> KeyResult<Option<Intent>> {
     if let Some(suggestions) = &mut view.suggestions {
         suggestions.is_hidden = !suggestions.is_hidden;
         return Ok(None);
     }
-    if model.shared.script.is_none() && model.shared.suspended_script.is_some() {
+    if model.lesson().is_some_and(|lesson| lesson.is_suspended) {
         return Ok(Some(Intent::Play(Playback::Return)));
     }
 
@@ -328,7 +324,7 @@ pub(crate) fn leave_or_resume_lesson(model: Model, view: &mut View) -> KeyResult
     Ok(Some(Intent::Play(Playback::Leave)))
 }
 
-pub(crate) fn next_lesson(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn next_lesson(model: LabModel, view: &mut View) -> KeyResult<Option<Intent>> {
     let script = running_lesson(model)?;
     if !script.is_over() && view.class.is_none() && view.pair.is_none() {
         return Err("the lesson is not over yet; C shows what is left".to_owned());
@@ -358,7 +354,7 @@ pub(crate) fn toggle_mouse_capture(view: &mut View) -> Intent {
     Intent::Mouse(view.mouse)
 }
 
-pub(crate) fn copy_sql_or_journal_entry(model: Model, view: &mut View) -> KeyResult<Option<Intent>> {
+pub(crate) fn copy_sql_or_journal_entry(model: LabModel, view: &mut View) -> KeyResult<Option<Intent>> {
     // An entry that the user has chosen comes first.
     if view.journal.is_none()
         && let Some(intent) = copy::next_shown_command(model, view)
@@ -414,7 +410,7 @@ pub(crate) fn move_cursor(lab: &Lab, view: &mut View, by: isize) {
 
 /// The cluster panel needs no pages: during a lesson, the lesson's text moves instead.
 pub(crate) fn scroll_by_page(lab: &Lab, view: &mut View, by: isize) {
-    if matches!(view.focus, Panel::Cluster | Panel::Console) && lab.shared.script.is_some() {
+    if matches!(view.focus, Panel::Cluster | Panel::Console) && lab.script().is_some() {
         let line = view.scroll.entry(Panel::Lesson).or_default();
         *line = line.saturating_add_signed(by * 5).min(1_000);
     } else {
@@ -469,7 +465,7 @@ pub(crate) fn toggle_zoom(lab: &Lab, view: &mut View) {
         view.focus_on(Panel::Cluster);
     }
     if view.focus == Panel::Cluster
-        && let Some(script) = &lab.shared.script
+        && let Some(script) = lab.script()
         && let Some(panel) = script.highlights().iter().find_map(Panel::for_highlight)
         && panel.is_available(lab.group_at(view.group))
     {
@@ -481,7 +477,7 @@ pub(crate) fn toggle_zoom(lab: &Lab, view: &mut View) {
 }
 
 pub(crate) fn close_zoom_or_reset_focus(lab: &Lab, view: &mut View) {
-    let is_leaving_trace = view.focus == Panel::Trace && lab.shared.script.is_none();
+    let is_leaving_trace = view.focus == Panel::Trace && lab.script().is_none();
     if view.zoom || view.large {
         view.close_zoom();
         view.large = false;

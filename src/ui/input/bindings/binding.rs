@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use replab_model::cluster::command::Command;
 use replab_model::cluster::replication::sync_rule::SyncRule;
 use replab_model::commands::admit::check_admission;
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 
 use crate::input::bindings::actions::{running_lesson, why_next_step_is_blocked};
 use crate::input::keys::{Intent, Key};
@@ -16,11 +16,11 @@ use crate::view::{KeyResult, View, Window};
 #[derive(Clone, Copy, Debug)]
 pub enum KeyHandler {
     /// Runs a command. One that can't be undone is confirmed first.
-    Action(fn(Model, &View) -> KeyResult<Command>),
+    Action(fn(LabModel, &View) -> KeyResult<Command>),
     /// Opens a window.
-    Open(fn(Model, &View) -> KeyResult<Box<dyn Window>>),
+    Open(fn(LabModel, &View) -> KeyResult<Box<dyn Window>>),
     /// Asks the app for something else; None where changing the view was enough.
-    Send(fn(Model, &mut View) -> KeyResult<Option<Intent>>),
+    Send(fn(LabModel, &mut View) -> KeyResult<Option<Intent>>),
     /// Changes only the view.
     Navigate(fn(&Lab, &mut View)),
 }
@@ -129,11 +129,12 @@ impl KeyBinding {
     }
 
     /// Why the key is unavailable now; None if it is available.
-    pub fn unavailable_reason(&self, model: Model, view: &View) -> Option<String> {
-        let can_toggle_guidance = model.shared.suspended_script.is_some() || view.suggestions.is_some();
+    pub fn unavailable_reason(&self, model: LabModel, view: &View) -> Option<String> {
+        let can_toggle_guidance =
+            model.lesson().is_some_and(|lesson| lesson.is_suspended) || view.suggestions.is_some();
         match self.handler {
             _ if self.needs_hidden_panels(model, view) => Some(PANELS_ARE_HIDDEN.to_owned()),
-            KeyHandler::Action(make) => make(model, view).and_then(|c| check_admission(model, &c)).err(),
+            KeyHandler::Action(make) => make(model, view).and_then(|c| check_admission(model.state(), &c)).err(),
             KeyHandler::Open(make) => make(model, view).err(),
             KeyHandler::Send(_) if self.continues_lesson() => why_next_step_is_blocked(model, view),
             KeyHandler::Send(_) if self.keys.contains(&Key::Char('X')) && can_toggle_guidance => None,
@@ -143,7 +144,7 @@ impl KeyBinding {
     }
 
     /// Whether it would show what a task hides.
-    pub(crate) fn needs_hidden_panels(&self, model: Model, view: &View) -> bool {
+    pub(crate) fn needs_hidden_panels(&self, model: LabModel, view: &View) -> bool {
         const ALLOWED: [&str; 18] = [
             "psql",
             "shell",
@@ -169,7 +170,7 @@ impl KeyBinding {
 
     /// Its position in a lesson's key line now: what helps at this moment comes first, and what would make it worse isn't
     /// offered.
-    pub fn hint_position(&self, model: Model, view: &View) -> u8 {
+    pub fn hint_position(&self, model: LabModel, view: &View) -> u8 {
         const FIRST: u8 = 2;
         let has = |key: char| self.keys.contains(&Key::Char(key));
 
@@ -191,7 +192,7 @@ impl KeyBinding {
     }
 
     /// Its label; a key that toggles or cycles is named after what it would do now.
-    pub fn label(&self, model: Model, view: &View) -> Cow<'static, str> {
+    pub fn label(&self, model: LabModel, view: &View) -> Cow<'static, str> {
         let KeyHandler::Action(make) = self.handler else {
             return self.label.into();
         };

@@ -3,7 +3,7 @@
 use replab_model::cluster::command::{Command, LinkCommand, Sql};
 use replab_model::lessons::script::{Script, Step};
 use replab_model::vocabulary::sql::{as_typed_in_psql, on_one_line};
-use replab_model::{Model, NodeName};
+use replab_model::{LabModel, NodeName};
 
 use crate::input::bindings::TABLE;
 use crate::input::bindings::binding::{KeyBinding, KeyCategory, KeyHandler};
@@ -12,7 +12,7 @@ use crate::view::View;
 
 /// Describes how to issue a command, with keys and typed text between backticks: "select s1 with the arrow keys and
 /// press `k`, or type `:kill s1`".
-pub(crate) fn instructions_for(command: &Command, model: Model, view: &View) -> String {
+pub(crate) fn instructions_for(command: &Command, model: LabModel, view: &View) -> String {
     if let Some(sql) = sql_for_psql(command) {
         let run = format!("run `{}`", typed_in_psql(sql, model));
         // The key goes to the step's node, unless the user has selected another.
@@ -35,7 +35,7 @@ pub(crate) fn sql_for_psql(command: &Command) -> Option<&Sql> {
 
 /// Describes the key that issues a command at once, with the node that must be selected first; else the key that opens
 /// a window for it.
-fn key_instruction_for(command: &Command, model: Model, view: &View) -> Option<String> {
+fn key_instruction_for(command: &Command, model: LabModel, view: &View) -> Option<String> {
     let (group, plain) = command.split_group();
     if let Some(group) = group.filter(|group| model.group_name.as_ref() != Some(*group)) {
         let key = window_binding_for(plain)?.keys[0];
@@ -65,7 +65,7 @@ fn key_instruction_for(command: &Command, model: Model, view: &View) -> Option<S
 }
 
 /// The row of the key that issues a command, at once or through a window.
-pub(crate) fn binding_for_command(command: &Command, model: Model, view: &View) -> Option<&'static KeyBinding> {
+pub(crate) fn binding_for_command(command: &Command, model: LabModel, view: &View) -> Option<&'static KeyBinding> {
     if sql_for_psql(command).is_some() {
         return binding_by_label("psql");
     }
@@ -77,7 +77,7 @@ pub(crate) fn binding_for_command(command: &Command, model: Model, view: &View) 
 /// The row of the key that issues a command at once, and the node that must be selected for it.
 fn action_binding_for<'a>(
     command: &Command,
-    model: Model<'a>,
+    model: LabModel<'a>,
     view: &View,
 ) -> Option<(&'static KeyBinding, &'a NodeName)> {
     let selected = view.selected_node(model).map(|node| &node.name);
@@ -106,8 +106,8 @@ fn action_binding_for<'a>(
 }
 
 /// The command of the learner's turn, if it belongs in the window that this key opens. The window preselects it.
-pub(crate) fn requested_in_window(key: char, model: Model<'_>) -> Option<&Command> {
-    let wanted = model.shared.script.as_ref()?.expected_command()?;
+pub(crate) fn requested_in_window(key: char, model: LabModel<'_>) -> Option<&Command> {
+    let wanted = model.script()?.expected_command()?;
     let (group, plain) = wanted.split_group();
     let is_for_this_group = group.is_none_or(|group| model.group_name.as_ref() == Some(group));
     (is_for_this_group && window_binding_for(plain)?.keys[0] == Key::Char(key)).then_some(plain)
@@ -137,10 +137,10 @@ pub(crate) fn binding_by_label(label: &str) -> Option<&'static KeyBinding> {
 
 /// What to type in psql for a lesson's SQL. The `sql` command runs several statements as one transaction. Unless the
 /// step tests their effect, they must also arrive as one query, so that the lesson recognises them.
-pub(crate) fn typed_in_psql(sql: &Sql, model: Model) -> String {
+pub(crate) fn typed_in_psql(sql: &Sql, model: LabModel) -> String {
     let as_one_query = as_typed_in_psql(&sql.text);
     let statements = on_one_line(&sql.text);
-    let step = model.shared.script.as_ref().and_then(Script::current_step);
+    let step = model.script().and_then(Script::current_step);
     if as_one_query == format!("{statements};") || !step.is_some_and(Step::has_target_state) {
         as_one_query
     } else if statements.to_uppercase().starts_with("BEGIN") {

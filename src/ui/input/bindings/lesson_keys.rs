@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::lessons::script::{Script, Step};
 use replab_scenario::recipes::related_recipes;
 
@@ -14,7 +14,7 @@ use crate::view::View;
 use crate::windows::recipes::example_for_turn;
 
 /// Each key with its label, the most useful one first.
-pub(crate) fn lesson_keys(script: &Script, model: Model, view: &View) -> Vec<(Key, String)> {
+pub(crate) fn lesson_keys(script: &Script, model: LabModel, view: &View) -> Vec<(Key, String)> {
     let mut keys = Vec::new();
     let mut add = |key: Key, label: &str| keys.push((key, label.to_owned()));
 
@@ -37,7 +37,7 @@ pub(crate) fn lesson_keys(script: &Script, model: Model, view: &View) -> Vec<(Ke
     }
 
     if let Some(wanted) = script.expected_command()
-        && !script.asks_for_real_commands(model)
+        && !script.asks_for_real_commands(model.state())
         && let Some(row) = binding_for_command(wanted, model, view)
     {
         let words = wanted.to_string();
@@ -71,7 +71,7 @@ pub(crate) fn lesson_keys(script: &Script, model: Model, view: &View) -> Vec<(Ke
         if script.has_open_task() {
             add(Key::Char('Y'), "panels (counts as a hint)");
         }
-    } else if !script.shells_of_step(model).is_empty() {
+    } else if !script.shells_of_step(model.state()).is_empty() {
         add(Key::Char('L'), "logs");
     }
     if script.page_number_and_total().0 > 1 && !allows_any_key(script) {

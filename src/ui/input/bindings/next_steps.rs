@@ -4,7 +4,7 @@
 use replab_model::cluster::command::{
     Command, HandoverCommand, MemberCommand, NodeCommand, PatroniCommand, PowerAction,
 };
-use replab_model::{Model, Node, NodeName};
+use replab_model::{LabModel, Node, NodeName};
 
 use crate::input::keys::Key;
 
@@ -27,8 +27,8 @@ const ASK_WHY: NextStep = NextStep {
 };
 
 /// The next steps, the most urgent first, each with a different key. Empty in a lesson, which has its own steps.
-pub(crate) fn next_steps(model: Model<'_>) -> Vec<NextStep<'_>> {
-    if model.shared.script.is_some() {
+pub(crate) fn next_steps(model: LabModel<'_>) -> Vec<NextStep<'_>> {
+    if model.script().is_some() {
         return Vec::new();
     }
 
@@ -51,8 +51,8 @@ pub(crate) fn next_steps(model: Model<'_>) -> Vec<NextStep<'_>> {
 
 /// The node that one of these keys acts on, if it can do nothing with the selected one. Where `why` offers two repairs,
 /// the key line only shows the first one's next step, but the keys of both work.
-pub(crate) fn node_for_keys<'a>(model: Model<'a>, keys: &[Key]) -> Option<&'a NodeName> {
-    if model.shared.script.is_some() {
+pub(crate) fn node_for_keys<'a>(model: LabModel<'a>, keys: &[Key]) -> Option<&'a NodeName> {
+    if model.script().is_some() {
         return None;
     }
 
@@ -85,7 +85,7 @@ fn key_verb_and_node(command: &Command) -> Option<(char, &'static str, Option<&N
 }
 
 /// None if the command has no key. The key line then offers `Y`, which shows the command.
-fn repair_step<'a>(model: Model<'a>, command: &Command) -> Option<NextStep<'a>> {
+fn repair_step<'a>(model: LabModel<'a>, command: &Command) -> Option<NextStep<'a>> {
     let (key, verb, name) = key_verb_and_node(command)?;
     let node = name.and_then(|name| model.group.node(name));
     Some(NextStep {
@@ -97,7 +97,7 @@ fn repair_step<'a>(model: Model<'a>, command: &Command) -> Option<NextStep<'a>> 
 }
 
 /// In a healthy cluster, offers to pause a standby's replay. Patroni would resume it at once.
-fn lag_step(model: Model<'_>) -> Option<NextStep<'_>> {
+fn lag_step(model: LabModel<'_>) -> Option<NextStep<'_>> {
     let is_healthy = !model.primary_node()?.has_failed() && model.faults().is_empty() && !model.has_blocked_commits();
     if !is_healthy || model.primary_may_change() || model.patroni.is_some() {
         return None;

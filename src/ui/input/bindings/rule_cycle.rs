@@ -4,14 +4,14 @@ use replab_model::cluster::command::{Command, RuleCommand};
 use replab_model::cluster::journal::EntryKind;
 use replab_model::cluster::patroni::{DynamicConfig, SynchronousMode};
 use replab_model::cluster::replication::sync_rule::SyncRule;
-use replab_model::{Model, Node};
+use replab_model::{LabModel, Node};
 
 use crate::view::{KeyResult, View};
 
 /// For this long after a rule was set, a sample that began earlier may still show the previous one.
 const SETTLING_MS: u64 = 1_000;
 
-pub(super) fn next_rule(model: Model, _: &View) -> KeyResult<Command> {
+pub(super) fn next_rule(model: LabModel, _: &View) -> KeyResult<Command> {
     let server = model.write_target_name().ok_or("there is no primary")?;
     // Patroni chooses among all other members, even those that are down now.
     let is_listed = |node: &&Node| node.follows(server) || (model.patroni.is_some() && node.name != *server);
@@ -37,7 +37,7 @@ pub(super) fn next_rule(model: Model, _: &View) -> KeyResult<Command> {
 }
 
 /// The rule that was asked for last, if the samples may not show it yet.
-fn requested_rule(model: Model) -> Option<SyncRule> {
+fn requested_rule(model: LabModel) -> Option<SyncRule> {
     let rule_of = |command: &Command| {
         let (group, _) = command.split_group();
         let is_for_this_group = group.is_none() || group == model.group_name.as_ref();

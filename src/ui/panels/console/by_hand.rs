@@ -4,9 +4,11 @@
 use ratatui::text::Line;
 use replab_model::cluster::command::Command;
 use replab_model::cluster::journal::{Actor, EntryKind};
+use replab_model::commands::by_hand::by_hand;
+use replab_model::commands::examples::example;
 use replab_model::commands::routing::group_named_by;
 use replab_model::vocabulary::text::joined;
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 
 use crate::text::prose;
 use crate::view::View;
@@ -47,9 +49,9 @@ fn last_text(lab: &Lab, view: &View) -> Option<String> {
     typed_instead_of(command, model)
 }
 
-fn typed_instead_of(command: &Command, model: Model) -> Option<String> {
-    let Some(by_hand) = command.by_hand(model) else {
-        return Some(format!("-- {}", command.example(model)?.replace('`', "")));
+fn typed_instead_of(command: &Command, model: LabModel) -> Option<String> {
+    let Some(by_hand) = by_hand(&command, model.state()) else {
+        return Some(format!("-- {}", example(&command, model.state())?.replace('`', "")));
     };
 
     let node = &by_hand.lines.first()?.node;

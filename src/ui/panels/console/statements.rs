@@ -55,7 +55,7 @@ pub(super) fn scroll_back(lines: isize, area: Rect, lab: &Lab, view: &mut View) 
 fn last_lines(lab: &Lab, width: usize, count: usize, theme: &Theme) -> Vec<Line<'static>> {
     let is_shown = |statement: &&Statement| {
         let is_users = matches!(statement.origin, CommandOrigin::User | CommandOrigin::External(_));
-        is_users && !lab.shared.hides_statement(statement)
+        is_users && !lab.shared.lesson.hides_statement(statement)
     };
     let latest_first = lab.shared.statements.iter().rev().filter(is_shown);
     let lines = latest_first.flat_map(|statement| statement_lines(statement, lab, width, theme).into_iter().rev());

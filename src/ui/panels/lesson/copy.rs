@@ -1,6 +1,6 @@
 //! Copies the commands that the lesson shows. They may be for different nodes, so each key press copies the next one.
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::{Command, ShellLine};
 use replab_model::lessons::script::Script;
 
@@ -9,8 +9,8 @@ use crate::input::keys::Intent;
 use crate::view::View;
 
 /// None if the lesson shows no command.
-pub(crate) fn next_shown_command(model: Model, view: &mut View) -> Option<Intent> {
-    let script = model.shared.script.as_ref()?;
+pub(crate) fn next_shown_command(model: LabModel, view: &mut View) -> Option<Intent> {
+    let script = model.script()?;
     let commands = shown_commands(script, model);
     let step = script.reread.unwrap_or(script.at);
     let index = match view.copied_command {
@@ -31,14 +31,14 @@ pub(crate) fn next_shown_command(model: Model, view: &mut View) -> Option<Intent
 }
 
 /// The commands of the learner's turn, or else those in the text and its hints.
-fn shown_commands(script: &Script, model: Model) -> Vec<Command> {
+fn shown_commands(script: &Script, model: LabModel) -> Vec<Command> {
     let as_commands = |lines: Vec<ShellLine>| lines.into_iter().map(Command::from).collect();
     if !script.is_learners_turn() {
         return as_commands(ShellLine::all_in(&current_narration(script)));
     }
 
     let commands = script.current_commands();
-    match script.turn_by_hand(model) {
+    match script.turn_by_hand(model.state()) {
         Some(by_hand) if commands.len() == 1 => as_commands(by_hand.lines),
         _ => commands.to_vec(),
     }

@@ -1,13 +1,13 @@
 //! The live goal of a task, or of a turn that is typed in a shell.
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::lessons::script::{Script, Step, StepProgress};
 
 use crate::panels::lesson::repair_check;
 use crate::view::View;
 
 /// The parts of the goal, each with whether it is reached. Empty if the learner has no goal now.
-pub(super) fn parts(script: &Script, model: Model, view: &View) -> Vec<(bool, String)> {
+pub(super) fn parts(script: &Script, model: LabModel, view: &View) -> Vec<(bool, String)> {
     let has_begun = script.learner_acted || script.learner.shells > 0 || view.focused_terminal().is_some();
     let awaits_effect = script.current_step().is_some_and(Step::has_target_state)
         && matches!(script.progress, StepProgress::Watching { .. })
@@ -21,8 +21,8 @@ pub(super) fn parts(script: &Script, model: Model, view: &View) -> Vec<(bool, St
     let has_specific_feedback = script.goal.feedback.is_some() && !script.goal.is_feedback_general;
     if !has_specific_feedback
         && !script.disclosure().hides_panels
-        && script.describe_failed_start(model).is_none()
-        && let Some(side_effect) = script.side_effect(model)
+        && script.describe_failed_start(model.state()).is_none()
+        && let Some(side_effect) = script.side_effect(model.state())
     {
         let leave = if view.focused_terminal().is_some() {
             "Esc, then "
@@ -38,7 +38,7 @@ pub(super) fn parts(script: &Script, model: Model, view: &View) -> Vec<(bool, St
 
     if let Some(feedback) = &script.goal.feedback {
         let mut sentences = vec![(false, feedback.clone())];
-        if let Some(failure) = script.describe_failed_start(model) {
+        if let Some(failure) = script.describe_failed_start(model.state()) {
             sentences.push((false, failure));
         }
         return sentences;
@@ -46,10 +46,10 @@ pub(super) fn parts(script: &Script, model: Model, view: &View) -> Vec<(bool, St
 
     if is_in_turn {
         // The instructions for a key say enough.
-        if view.focused_terminal().is_none() || script.lines_to_type(model).is_empty() {
+        if view.focused_terminal().is_none() || script.lines_to_type(model.state()).is_empty() {
             return Vec::new();
         }
-        if let Some(by_hand) = script.turn_by_hand(model) {
+        if let Some(by_hand) = script.turn_by_hand(model.state()) {
             return vec![(false, format!("waiting until {}", by_hand.effect))];
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::Model;
+use replab_model::LabModel;
 
 use crate::panels::lesson::text;
 
@@ -11,8 +11,8 @@ pub(crate) struct Mentions(BTreeSet<String>);
 
 impl Mentions {
     /// What the lesson mentions now.
-    pub(crate) fn in_current_lesson(model: Model) -> Self {
-        let Some(script) = &model.shared.script else {
+    pub(crate) fn in_current_lesson(model: LabModel) -> Self {
+        let Some(script) = model.script() else {
             return Self(BTreeSet::new());
         };
 

@@ -2,7 +2,7 @@
 
 use ratatui::macros::span;
 use ratatui::text::Line;
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::lessons::script::{Mistake, MistakeKind, Script};
 
 use crate::panels::lesson::next::badged_lines;
@@ -12,7 +12,7 @@ use crate::view::{Medium, View};
 use crate::widgets;
 
 /// What has happened, and its cost. None if the lesson's text applies.
-pub(super) fn text_lines(script: &Script, model: Model, width: usize, theme: &Theme) -> Option<Vec<Line<'static>>> {
+pub(super) fn text_lines(script: &Script, model: LabModel, width: usize, theme: &Theme) -> Option<Vec<Line<'static>>> {
     let now = model.shared.now;
     let Some(mistake) = script.shown_mistake(now) else {
         if !script.is_text_stale(now) || script.reread.is_some() || script.offers_rebuild(now) {
@@ -24,7 +24,7 @@ pub(super) fn text_lines(script: &Script, model: Model, width: usize, theme: &Th
     };
 
     let mut lines = prose::wrap_spans(&[span!(theme.bad.bold(); "✖ {}", mistake.describe())], width, 2);
-    if let Some(cost) = mistake.describe_cost(model) {
+    if let Some(cost) = mistake.describe_cost(model.state()) {
         lines.push(Line::default());
         lines.extend(prose::wrap(&cost, theme.strong, width));
     }
@@ -32,7 +32,7 @@ pub(super) fn text_lines(script: &Script, model: Model, width: usize, theme: &Th
 }
 
 /// How to try again.
-pub(super) fn offer_lines(mistake: &Mistake, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
+pub(super) fn offer_lines(mistake: &Mistake, model: LabModel, width: usize, view: &View) -> Vec<Line<'static>> {
     if view.medium != Medium::Terminal || view.past.is_some() {
         return Vec::new();
     }

@@ -5,7 +5,7 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use replab_model::cluster::command::Command;
 use replab_model::lessons::script::{Script, StepKind, StepProgress};
-use replab_model::{Model, Stamp};
+use replab_model::{LabModel, Stamp};
 
 use crate::class::presenter::PresenterStep;
 use crate::input::bindings::binding::KeyCategory;
@@ -18,7 +18,7 @@ use crate::view::{Medium, View};
 use crate::widgets::{self, spinner_frame};
 
 /// The panel's last lines.
-pub(super) fn next_action_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
+pub(super) fn next_action_lines(script: &Script, model: LabModel, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let waits_for_keys = script.reread.is_some()
         || matches!(
@@ -100,7 +100,7 @@ pub(super) fn with_keys(text: &str, style: Style, theme: &Theme) -> impl Iterato
     parts.map(|(part, style)| Span::styled(part.to_owned(), style))
 }
 
-fn progress_line(script: &Script, model: Model, width: usize, view: &View) -> Line<'static> {
+fn progress_line(script: &Script, model: LabModel, width: usize, view: &View) -> Line<'static> {
     let theme = &view.theme;
     if script.reread.is_some() {
         let badge = widgets::badge("◀ The past", theme.badge_warn);
@@ -202,7 +202,7 @@ fn open_goal_line(script: &Script, width: usize, theme: &Theme) -> Line<'static>
     prompt_line("Your turn", &text, "", theme)
 }
 
-fn continue_prompt_line(script: &Script, model: Model, width: usize, theme: &Theme) -> Line<'static> {
+fn continue_prompt_line(script: &Script, model: LabModel, width: usize, theme: &Theme) -> Line<'static> {
     let left = script
         .autoplay_left_and_total_ms(model.shared.now)
         .map(|(left, _)| left.div_ceil(1_000));

@@ -27,7 +27,7 @@ pub struct LessonText {
 
 /// What the lesson says now; None without a lesson or before its first text.
 pub fn current_lesson_text(lab: &Lab) -> Option<LessonText> {
-    let mut script = lab.shared.script.clone()?;
+    let mut script = lab.script().cloned()?;
     script.answers.clear();
     let step = script.displayed_text_step()?;
     let kind = step.kind_name();
@@ -48,7 +48,7 @@ pub fn current_lesson_text(lab: &Lab) -> Option<LessonText> {
         answers,
         metrics: metrics.cloned().collect(),
         losses: (0..shown.len())
-            .filter(|at| lab.iter().any(|model| shown[*at].reports_loss(model)))
+            .filter(|at| lab.iter().any(|model| shown[*at].reports_loss(model.state())))
             .collect(),
         sql: sql_answers::executed_statements(&script, lab.first_group()),
     })

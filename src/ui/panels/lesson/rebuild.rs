@@ -2,7 +2,7 @@
 
 use ratatui::macros::span;
 use ratatui::text::Line;
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::lessons::script::Script;
 
 use crate::panels::lesson::ERROR_LINES_MAX;
@@ -12,7 +12,7 @@ use crate::view::{Medium, View};
 use crate::widgets;
 
 /// What the next key will do, and why.
-pub(super) fn offer_lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
+pub(super) fn offer_lines(script: &Script, model: LabModel, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let (reason, offer) = if script.needs_new_lab() {
         let reason = "The file's cluster has changed.".to_owned();

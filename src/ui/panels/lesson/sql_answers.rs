@@ -4,7 +4,7 @@ use ratatui::macros::span;
 use ratatui::text::{Line, Span};
 use replab_model::cluster::nodes::sql_result::summarize_result;
 use replab_model::lessons::script::Script;
-use replab_model::{Model, NodeName};
+use replab_model::{LabModel, NodeName};
 
 use crate::panels::lesson::mentions::Mentions;
 use crate::text::prose::{self, collapse_whitespace};
@@ -35,7 +35,7 @@ pub struct ExecutedSql {
     pub answers: Vec<(String, String, bool)>,
 }
 
-pub(super) fn executed_statements(script: &Script, model: Model) -> Vec<ExecutedSql> {
+pub(super) fn executed_statements(script: &Script, model: LabModel) -> Vec<ExecutedSql> {
     let answer = |answer: &NodeResult<'_>| (answer.node.to_string(), answer.text.clone(), answer.is_error);
     let to_executed = |row: StatementRow| ExecutedSql {
         statement: row.statement.trim().into(),
@@ -46,7 +46,7 @@ pub(super) fn executed_statements(script: &Script, model: Model) -> Vec<Executed
 
 /// The same statement on several servers is one row, and so is one that got the same answer twice. Answers that a reset
 /// has dropped are left out.
-fn statement_rows<'a>(script: &'a Script, model: Model) -> Vec<StatementRow<'a>> {
+fn statement_rows<'a>(script: &'a Script, model: LabModel) -> Vec<StatementRow<'a>> {
     let mut rows: Vec<StatementRow<'a>> = Vec::new();
     for executed in script.statements_before_shown_text() {
         let node = &executed.sql.node;
@@ -97,7 +97,7 @@ fn statement_rows<'a>(script: &'a Script, model: Model) -> Vec<StatementRow<'a>>
 /// their answers, and statements without rows are the first to be left out.
 pub(super) fn statement_lines(
     script: &Script,
-    model: Model,
+    model: LabModel,
     (width, max_lines): (usize, usize),
     theme: &Theme,
 ) -> (Vec<Line<'static>>, Shortfall) {
@@ -247,8 +247,8 @@ impl StatementRow<'_> {
 }
 
 /// The statements to be copied, each with its servers in a comment; None where the lesson shows none.
-pub(crate) fn to_copy(model: Model) -> Option<String> {
-    let rows = statement_rows(model.shared.script.as_ref()?, model);
+pub(crate) fn to_copy(model: LabModel) -> Option<String> {
+    let rows = statement_rows(model.script()?, model);
     if rows.is_empty() {
         return None;
     }

@@ -1,6 +1,6 @@
 //! What the lesson says now, in markdown.
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::lessons::script::{QuizQuestion, Script, StepKind};
 use replab_model::vocabulary::sentences::{Sentences, Spoiler};
 
@@ -9,8 +9,8 @@ use crate::panels::lesson::debrief;
 /// A text of the lab, without what would give away a lesson's answer. While the lesson asks a question, it
 /// doesn't say what will happen next. While the cause of an incident is to be found, and no hint was taken, it doesn't
 /// name that cause.
-pub(crate) fn without_answer(model: Model, sentences: Sentences) -> String {
-    match &model.shared.script {
+pub(crate) fn without_answer(model: LabModel, sentences: Sentences) -> String {
+    match model.script() {
         Some(script) if script.is_awaiting_answer() => sentences.without(Spoiler::Prediction),
         Some(script) if script.first_visible_journal_entry() > 0 && script.hints == 0 => {
             sentences.without(Spoiler::Cause)

@@ -4,7 +4,7 @@ use ratatui::text::{Line, Span};
 use replab_model::cluster::command::{Command, ShellLine};
 use replab_model::commands::admit::check_admission;
 use replab_model::lessons::script::{Script, Step};
-use replab_model::{Model, NodeName};
+use replab_model::{LabModel, NodeName};
 
 use crate::input::bindings::instructions::{instructions_for, sql_for_psql, typed_in_psql};
 use crate::panels::lesson::next::badged_lines;
@@ -17,7 +17,7 @@ use crate::widgets;
 const COMMAND_LINES_MAX: usize = 3;
 
 /// Empty unless it is the learner's turn.
-pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) -> Vec<Line<'static>> {
+pub(super) fn lines(script: &Script, model: LabModel, width: usize, view: &View) -> Vec<Line<'static>> {
     if !script.is_learners_turn() {
         return Vec::new();
     }
@@ -29,7 +29,7 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
         view,
     };
     if script
-        .side_effect(model)
+        .side_effect(model.state())
         .is_some_and(|effect| effect.has_changed_history)
     {
         let keys = if view.focused_terminal().is_some() {
@@ -52,8 +52,8 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
 
     // The `:` prompt doesn't take a shell's commands.
     let asks_for_shell =
-        script.asks_for_real_commands(model) && view.prompt().is_none() && turn.refusal(wanted).is_none();
-    match script.turn_by_hand(model) {
+        script.asks_for_real_commands(model.state()) && view.prompt().is_none() && turn.refusal(wanted).is_none();
+    match script.turn_by_hand(model.state()) {
         Some(by_hand) if view.focused_program(Program::Psql).is_some() && !by_hand.statements.is_empty() => {
             let typed = by_hand.statements.join("; ") + ";";
             turn.run_in_psql(&by_hand.lines[0].node, &typed)
@@ -67,7 +67,7 @@ pub(super) fn lines(script: &Script, model: Model, width: usize, view: &View) ->
 
 struct Turn<'a> {
     script: &'a Script,
-    model: Model<'a>,
+    model: LabModel<'a>,
     width: usize,
     view: &'a View,
 }
@@ -122,10 +122,10 @@ impl Turn<'_> {
 
     /// Why the command isn't possible after what the learner has done instead.
     fn refusal(&self, wanted: &Command) -> Option<String> {
-        if self.script.interfering_command.is_none() || wanted.targets_other_group(self.model) {
+        if self.script.interfering_command.is_none() || wanted.targets_other_group(self.model.state()) {
             return None;
         }
-        check_admission(self.model, wanted).err()
+        check_admission(self.model.state(), wanted).err()
     }
 
     fn real_commands(&self, commands: Vec<ShellLine>) -> Vec<Line<'static>> {
@@ -152,7 +152,7 @@ impl Turn<'_> {
     /// The commands, each after the prompt at which it is typed: a node's shell, or the lab's `:`.
     fn typed_commands(&self, commands: &[Command]) -> Vec<Line<'static>> {
         let theme = &self.view.theme;
-        let mut lines = self.instruction(&self.where_to_type(&self.script.shells_of_step(self.model)));
+        let mut lines = self.instruction(&self.where_to_type(&self.script.shells_of_step(self.model.state())));
         for command in commands {
             lines.extend(match command.shell_line() {
                 Some(line) => command_lines::render(Span::raw(""), &line, self.width, theme),

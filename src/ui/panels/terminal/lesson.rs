@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use replab_model::cluster::command::Command;
 use replab_model::lessons::script::{Script, StepProgress};
-use replab_model::{Model, NodeName};
+use replab_model::{LabModel, NodeName};
 
 use crate::panels::terminal::{Placement, Program, Terminal, TerminalRequest};
 use crate::screen::layout::terminals::COMFORTABLE;
@@ -30,7 +30,7 @@ pub enum ExpectedKey {
 impl ExpectedKey {
     /// During the learner's turn, Space isn't expected: it would let the lab do the work when the learner only types a
     /// blank before a command.
-    pub(crate) fn of(script: &Script, model: Model) -> Self {
+    pub(crate) fn of(script: &Script, model: LabModel) -> Self {
         let now = model.shared.now;
         let continues = matches!(script.progress, StepProgress::Reading(_))
             || script.goal.is_already_reached
@@ -54,8 +54,8 @@ impl ExpectedKey {
 
 impl View {
     /// Notes which key the lesson waits for. Called before each frame.
-    pub(crate) fn sync_terminals_with_lesson(&mut self, model: Model, is_new_text: bool) {
-        let Some(script) = &model.shared.script else {
+    pub(crate) fn sync_terminals_with_lesson(&mut self, model: LabModel, is_new_text: bool) {
+        let Some(script) = model.script() else {
             self.terminals.expected_key = ExpectedKey::NoLesson;
             return;
         };
@@ -89,7 +89,7 @@ impl View {
     }
 
     /// Whether the learner works in a terminal, or is about to.
-    pub(crate) fn is_terminal_in_use(&self, model: Model) -> bool {
+    pub(crate) fn is_terminal_in_use(&self, model: LabModel) -> bool {
         if self.focus != Panel::Console {
             return false;
         }
@@ -97,23 +97,23 @@ impl View {
             return false;
         };
         let has_work = |script: &Script| {
-            let names_node = node_of_expected_sql(model).is_some() || !script.shells_of_step(model).is_empty();
+            let names_node = node_of_expected_sql(model).is_some() || !script.shells_of_step(model.state()).is_empty();
             !script.showing_solution && (names_node || script.has_open_task())
         };
         self.terminals.is_used_since_text
             || terminal.emulator.screen().alternate_screen()
-            || model.shared.script.as_ref().is_none_or(has_work)
+            || model.script().is_none_or(has_work)
     }
 
     /// The terminal that `i` or `$` opens: on the node of the lesson's step, unless the user has selected another.
-    pub(super) fn terminal_for_key(&self, program: Program, model: Model) -> KeyResult<TerminalRequest> {
+    pub(super) fn terminal_for_key(&self, program: Program, model: LabModel) -> KeyResult<TerminalRequest> {
         let (node, is_users_choice) = match nodes_of_step(program, model).into_iter().next() {
             Some(node) if !self.is_node_chosen => (node, false),
             _ => (self.require_selected_node(model)?.name.clone(), true),
         };
 
         // A lesson's commands are written for a wide terminal.
-        let has_room = model.shared.script.is_none() || self.size.0 > 2 * COMFORTABLE.0;
+        let has_room = model.script().is_none() || self.size.0 > 2 * COMFORTABLE.0;
         let placement = if is_users_choice && has_room {
             Placement::Beside
         } else {
@@ -127,22 +127,22 @@ impl View {
     }
 }
 
-fn node_of_expected_sql(model: Model<'_>) -> Option<&NodeName> {
-    let command = model.shared.script.as_ref()?.expected_command();
+fn node_of_expected_sql(model: LabModel<'_>) -> Option<&NodeName> {
+    let command = model.script()?.expected_command();
     command.and_then(Command::sql).map(|sql| &sql.node)
 }
 
 /// The nodes on which the lesson's step needs this program, in order.
-fn nodes_of_step(program: Program, model: Model) -> Vec<NodeName> {
-    match (program, &model.shared.script) {
-        (Program::Shell, Some(script)) => script.shells_of_step(model),
+fn nodes_of_step(program: Program, model: LabModel) -> Vec<NodeName> {
+    match (program, model.script()) {
+        (Program::Shell, Some(script)) => script.shells_of_step(model.state()),
         (Program::Shell, None) => Vec::new(),
         (Program::Psql, _) => node_of_expected_sql(model).into_iter().cloned().collect(),
     }
 }
 
 /// The next node that the lesson's step needs; else the next one of the lab.
-pub(super) fn node_after(terminal: &Terminal, model: Model) -> Option<NodeName> {
+pub(super) fn node_after(terminal: &Terminal, model: LabModel) -> Option<NodeName> {
     let current = &terminal.node;
     let mut nodes = nodes_of_step(terminal.program, model);
     if nodes.iter().all(|node| node == current) {
@@ -158,7 +158,7 @@ pub(super) fn node_after(terminal: &Terminal, model: Model) -> Option<NodeName> 
 }
 
 /// The node that the lesson's step needs, if this terminal is on another.
-pub(super) fn needed_instead_of(terminal: &Terminal, model: Model) -> Option<NodeName> {
+pub(super) fn needed_instead_of(terminal: &Terminal, model: LabModel) -> Option<NodeName> {
     let nodes = nodes_of_step(terminal.program, model);
     if nodes.contains(&terminal.node) {
         None

@@ -8,7 +8,7 @@ use ratatui::text::Span;
 use ratatui::widgets::Widget;
 use replab_model::cluster::nodes::session_waits::SessionWait;
 use replab_model::lessons::script::Script;
-use replab_model::{Lab, Model, NodeName};
+use replab_model::{Lab, LabModel, NodeName};
 use tui_term::widget::{Cursor, PseudoTerminal};
 
 use super::{ExpectedKey, NEXT_NODE_KEY, OTHER_TERMINAL_KEY, Program, RunState, Terminal, lesson};
@@ -111,7 +111,7 @@ fn notes(terminal: &Terminal, lab: &Lab, view: &View) -> Vec<Span<'static>> {
 }
 
 /// What a session on this node is waiting for, from the longest wording to the shortest.
-pub(crate) fn describe_wait(wait: SessionWait, node: &NodeName, model: Model, theme: &Theme) -> Vec<Span<'static>> {
+pub(crate) fn describe_wait(wait: SessionWait, node: &NodeName, model: LabModel, theme: &Theme) -> Vec<Span<'static>> {
     let mut wordings = Vec::new();
     match wait {
         SessionWait::Lock { blocker: 0 } => wordings.push("waiting for a prepared transaction's lock".to_owned()),
@@ -175,7 +175,7 @@ fn draw_screen(buf: &mut Buffer, area: Rect, screen: &vt100::Screen, has_cursor:
 }
 
 /// The few keys that don't go to the terminal's program, the most useful first.
-pub(crate) fn key_hints(terminal: &Terminal, model: Model, view: &View) -> Vec<(String, String)> {
+pub(crate) fn key_hints(terminal: &Terminal, model: LabModel, view: &View) -> Vec<(String, String)> {
     let mut hints = Vec::new();
     let mut add = |key: &str, label: &str| hints.push((key.to_owned(), label.to_owned()));
     if terminal.emulator.is_full_screen() && !terminal.has_ended() {
@@ -184,7 +184,7 @@ pub(crate) fn key_hints(terminal: &Terminal, model: Model, view: &View) -> Vec<(
         return hints;
     }
 
-    let script = model.shared.script.as_ref();
+    let script = model.script();
     if let Some((key, label)) = script.and_then(|script| key_of_lesson(script, terminal, model, view)) {
         add(key, label);
     }
@@ -223,7 +223,7 @@ pub(crate) fn key_hints(terminal: &Terminal, model: Model, view: &View) -> Vec<(
 fn key_of_lesson(
     script: &Script,
     terminal: &Terminal,
-    model: Model,
+    model: LabModel,
     view: &View,
 ) -> Option<(&'static str, &'static str)> {
     let now = model.shared.now;

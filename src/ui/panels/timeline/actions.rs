@@ -2,7 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::Command;
 use replab_model::cluster::journal::{Actor, JournalEntry};
 use replab_model::cluster::replication::sync_rule::SyncRule;
@@ -16,7 +16,7 @@ const MAX_LABEL_WIDTH: usize = 20;
 
 /// Each mark has as many words of its command as fit before the next mark. The newest has its label on the left if
 /// there is no room on the right yet.
-pub(super) fn render(buf: &mut Buffer, line: Rect, axis: TimeAxis, model: Model, theme: &Theme) {
+pub(super) fn render(buf: &mut Buffer, line: Rect, axis: TimeAxis, model: LabModel, theme: &Theme) {
     let start = axis.period().start;
     let entries = model.shared.journal.entries().rev();
     let recent = entries.take_while(|entry| entry.at >= start);

@@ -2,11 +2,11 @@
 
 use std::ops::Range;
 
-use replab_model::diagnosis::incident::IncidentLog;
-use replab_model::diagnosis::incident::archive::ArchiveLanes;
-use replab_model::diagnosis::incident::diagram::{BracketKind, Diagram, LaneRow};
-use replab_model::diagnosis::incident::lanes::{Lane, LaneOwner, LaneState};
-use replab_model::{Lab, Model, Stamp};
+use replab_model::cluster::incident::IncidentLog;
+use replab_model::cluster::incident::archive::ArchiveLanes;
+use replab_model::cluster::incident::diagram::{BracketKind, Diagram, LaneRow};
+use replab_model::cluster::incident::lanes::{Lane, LaneOwner, LaneState};
+use replab_model::{Lab, LabModel, Stamp};
 
 use super::{BRACKET_ROWS, is_rolling, merging};
 use crate::panels::lesson::mentions::Mentions;
@@ -24,7 +24,7 @@ const TICK_SPACING_PERCENT: usize = 29;
 
 /// The groups on the timeline.
 pub(super) struct Contents<'a> {
-    pub groups: Vec<Model<'a>>,
+    pub groups: Vec<LabModel<'a>>,
     /// In the past, these continue to the latest moment.
     logs: Vec<&'a IncidentLog>,
     /// The moment shown, if it is in the past.
@@ -43,11 +43,11 @@ impl<'a> Contents<'a> {
         };
 
         let now = lab.shared.now;
-        let later_log = |model: &Model| {
+        let later_log = |model: &LabModel| {
             let log = view.latest_incidents.get(model.number);
             log.filter(|log| view.past.is_some() && log.now >= now)
         };
-        let log_of = |model: &Model<'a>| later_log(model).unwrap_or(&model.group.incidents);
+        let log_of = |model: &LabModel<'a>| later_log(model).unwrap_or(&model.group.incidents);
         Self {
             logs: groups.iter().map(log_of).collect(),
             cursor: later_log(&selected).map(|_| now),
@@ -65,7 +65,7 @@ impl<'a> Contents<'a> {
         let now = self.groups[0].shared.now;
         let mut archives = Vec::new();
         for (model, log) in self.groups.iter().zip(&self.logs) {
-            archives.push(ArchiveLanes::new(*model, log).yielding_to(*model, log.incident_at(now)));
+            archives.push(ArchiveLanes::new(model.state(), log).yielding_to(model.state(), log.incident_at(now)));
         }
         if !self.is_rolling {
             return archives;
@@ -100,7 +100,7 @@ impl<'a> Contents<'a> {
         }
 
         // A lesson may ask what these lanes show.
-        if shared.script.is_none() {
+        if !shared.lesson.is_playing {
             let axis = diagram.axis;
             for row in self.logs.iter().flat_map(|log| log.sandbox_rows(axis)) {
                 merging::add_row(&mut diagram, row);
@@ -162,7 +162,7 @@ impl<'a> TimelineLine<'a> {
 /// Ranks the lanes, and the rows that the brackets need. If there are more lanes than `room`, some share one.
 pub(super) fn ranked_lines<'a>(
     diagram: &'a Diagram<'a>,
-    model: Model,
+    model: LabModel,
     room: usize,
 ) -> Vec<(Importance, TimelineLine<'a>)> {
     let mentions = Mentions::in_current_lesson(model);

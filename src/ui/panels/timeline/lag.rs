@@ -2,7 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::vocabulary::time_axis::TimeAxis;
 
 use crate::text::metrics;
@@ -18,7 +18,7 @@ const MIN_TOP_US: u64 = 4_000_000;
 /// From this height on, the top of the scale has a label.
 const MIN_HEIGHT_FOR_SCALE: u16 = 4;
 
-pub(super) fn render(buf: &mut Buffer, graph: Rect, axis: TimeAxis, groups: &[Model], theme: &Theme) {
+pub(super) fn render(buf: &mut Buffer, graph: Rect, axis: TimeAxis, groups: &[LabModel], theme: &Theme) {
     let (min_top, format): (u64, fn(u64) -> String) = if groups[0].group_name.is_none() {
         (MIN_TOP_BYTES, metrics::format_bytes)
     } else {

@@ -4,7 +4,7 @@ use ratatui::style::Style;
 use replab_model::cluster::nodes::sample::Role;
 use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
 use replab_model::vocabulary::text::count_with_noun;
-use replab_model::{Model, Node, NodeName};
+use replab_model::{LabModel, Node, NodeName};
 
 use crate::panels::topology::tree::NodeTree;
 use crate::panels::writes;
@@ -97,7 +97,7 @@ pub(super) fn fit_note(note: &str, max_width: usize) -> String {
 }
 
 /// What the node is doing, after "diverged" if its history has left the primary's.
-fn node_card_note(model: Model, node: &Node, standby: Option<&StandbyStatus>, waiting_commits: usize) -> String {
+fn node_card_note(model: LabModel, node: &Node, standby: Option<&StandbyStatus>, waiting_commits: usize) -> String {
     let text = describe_node_activity(model, node, standby, waiting_commits);
 
     // The text says "forked" itself, or the node is shown as a second primary.
@@ -113,7 +113,7 @@ fn node_card_note(model: Model, node: &Node, standby: Option<&StandbyStatus>, wa
 }
 
 fn describe_node_activity(
-    model: Model,
+    model: LabModel,
     node: &Node,
     standby: Option<&StandbyStatus>,
     waiting_commits: usize,
@@ -157,7 +157,7 @@ fn describe_node_activity(
 }
 
 /// The note of the primary that the clients write to: its rate, or the commits that wait.
-fn describe_write_load(model: Model, waiting_commits: usize) -> String {
+fn describe_write_load(model: LabModel, waiting_commits: usize) -> String {
     match waiting_commits {
         // Only the lab's own writes are counted: "0 writes/s" would be wrong while an application writes.
         0 if model.writer.plan.clients == 0 || (model.shared.has_external_clients && model.writer.plan.paused) => {

@@ -3,7 +3,7 @@
 use ratatui::style::Style;
 use replab_model::cluster::network::links::{LinkEnd, LinkFaultKind};
 use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::{Model, NodeName};
+use replab_model::{LabModel, NodeName};
 
 use crate::panels::topology::tree::NodeTree;
 use crate::text::prose;
@@ -98,7 +98,7 @@ impl StreamState {
 
 /// The faults of a link; without any, its distance if it `is_used`.
 pub(super) fn link_annotation(
-    model: Model,
+    model: LabModel,
     upper_end: &LinkEnd,
     lower_end: &LinkEnd,
     width: usize,
@@ -118,7 +118,7 @@ pub(super) fn link_annotation(
 
 /// What is wrong with a link, worst first. A fault of one direction has an arrow: down from the upper end, or up to it.
 /// With a cut, the others are shown only if all fit: they matter when the cut is healed.
-fn describe_link_faults(model: Model, upper_end: &LinkEnd, lower_end: &LinkEnd, max_width: usize) -> String {
+fn describe_link_faults(model: LabModel, upper_end: &LinkEnd, lower_end: &LinkEnd, max_width: usize) -> String {
     let down = model.shared.links.direction_faults(upper_end, lower_end);
     let up = model.shared.links.direction_faults(lower_end, upper_end);
 

@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 
 use replab_model::cluster::replication::status::StandbyStatus;
 use replab_model::vocabulary::terms::SyncState;
-use replab_model::{Model, Node, NodeName};
+use replab_model::{LabModel, Node, NodeName};
 
 use crate::view::View;
 
@@ -17,14 +17,14 @@ pub(super) struct Branch<'a> {
 
 /// The nodes of a group as a forest, parents before children. The drawings name a node by its index here.
 pub(super) struct NodeTree<'a> {
-    pub model: Model<'a>,
+    pub model: LabModel<'a>,
     pub branches: Vec<Branch<'a>>,
     /// The standbys' replication status. Only drawing needs it; layout doesn't.
     standbys: OnceCell<Vec<StandbyStatus>>,
 }
 
 impl<'a> NodeTree<'a> {
-    pub(super) fn of(model: Model<'a>) -> Self {
+    pub(super) fn of(model: LabModel<'a>) -> Self {
         let nodes = &model.group.nodes;
         let mut tree = Self {
             model,

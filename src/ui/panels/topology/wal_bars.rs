@@ -17,7 +17,7 @@ use ratatui::style::Style;
 use ratatui::text::Line;
 use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
 use replab_model::lessons::script::{HighlightTarget, Script};
-use replab_model::{Lab, Lsn, Model, Node, NodeName, Stamp};
+use replab_model::{Lab, LabModel, Lsn, Node, NodeName, Stamp};
 
 use self::bar::WalScale;
 use self::layout::{Columns, RowAreas};
@@ -62,7 +62,7 @@ impl Row<'_> {
     }
 
     /// Whether the scale must reach back to the end of its WAL. One that will get no more would flatten all other lags.
-    fn is_following(&self, model: Model) -> bool {
+    fn is_following(&self, model: LabModel) -> bool {
         let is_listed = self
             .status
             .is_some_and(|status| matches!(status.link, LinkStatus::LastKnown { .. }));
@@ -82,7 +82,7 @@ struct Common {
 }
 
 impl Common {
-    fn of(model: Model, rows: &[Row]) -> Self {
+    fn of(model: LabModel, rows: &[Row]) -> Self {
         let fork = fork_to_mark(model, rows);
         let extents = rows
             .iter()
@@ -175,9 +175,9 @@ fn row<'a>(tree: &'a NodeTree, branch: usize, areas: RowAreas) -> Row<'a> {
     }
 }
 
-fn is_highlighted(node: &Node, model: Model) -> bool {
-    let mut highlights = model.shared.script.iter().flat_map(Script::highlights);
-    highlights.any(|target| matches!(target, HighlightTarget::Node(name) if *model.resolve_name(name) == node.name))
+fn is_highlighted(node: &Node, model: LabModel) -> bool {
+    let mut highlights = model.script().into_iter().flat_map(Script::highlights);
+    highlights.any(|target| matches!(target, HighlightTarget::Node(name) if *model.resolve_name(&name) == node.name))
 }
 
 /// Whether a server is streaming over a link without faults, and replaying.
@@ -187,13 +187,13 @@ fn is_plain_standby(tree: &NodeTree, branch: usize) -> bool {
     is_replaying && tree.upstream_stream_state(branch).is_live() && !tree.has_upstream_link_fault(branch)
 }
 
-fn fork_to_mark(model: Model, rows: &[Row]) -> Option<Lsn> {
+fn fork_to_mark(model: LabModel, rows: &[Row]) -> Option<Lsn> {
     let fork = model.timelines.get(model.primary_node()?.history?)?.fork?;
     let is_left_behind = |row: &Row| row.marks.extent.is_some_and(|extent| extent.fork == Some(fork));
     rows.iter().any(is_left_behind).then_some(fork)
 }
 
-fn primary_end(model: Model, rows: &[Row]) -> Option<Lsn> {
+fn primary_end(model: LabModel, rows: &[Row]) -> Option<Lsn> {
     let primary = rows.iter().find(|row| Some(&row.node.name) == model.primary.as_ref())?;
     Some(primary.marks.extent?.end)
 }

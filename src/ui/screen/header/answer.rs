@@ -1,7 +1,7 @@
 //! The answer to the last key or command, or other news. For a while, it takes the row of the consequence.
 
 use ratatui::style::Style;
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::{Command, WorkloadCommand};
 use replab_model::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
 use replab_model::diagnosis::situation::Situation;
@@ -26,7 +26,7 @@ pub(super) struct Answer {
 
 impl Answer {
     /// The warning about an unsaved hand-in; else the answer to the last key; else the journal's news.
-    pub(super) fn current(screen: &ScreenLayout, situation: &Situation, model: Model, view: &View) -> Option<Self> {
+    pub(super) fn current(screen: &ScreenLayout, situation: &Situation, model: LabModel, view: &View) -> Option<Self> {
         if let Some(why) = &view.hand_in_error {
             return Some(Self {
                 text: format!("✖ Your hand-in isn't saved: {why}. Keep the lab open while replab retries."),
@@ -65,9 +65,9 @@ impl Answer {
 }
 
 /// The journal's entries with their numbers, the newest first. A lesson only has those about its current text that it doesn't hide.
-pub(super) fn entries_to_show(model: Model<'_>) -> impl Iterator<Item = (usize, &JournalEntry)> {
+pub(super) fn entries_to_show(model: LabModel<'_>) -> impl Iterator<Item = (usize, &JournalEntry)> {
     let journal = &model.shared.journal;
-    let script = model.shared.script.as_ref();
+    let script = model.script();
     let first = script.and_then(first_entry_for_text).unwrap_or(0);
     let hidden = script.map(Script::hidden_journal_entries);
 
@@ -85,8 +85,8 @@ fn first_entry_for_text(script: &Script) -> Option<usize> {
 }
 
 /// The newest entry that says more than the rest of the screen, unless a command or a failure has come after it.
-fn latest_news<'a>(situation: &Situation, model: Model<'a>, view: &View) -> Option<&'a JournalEntry> {
-    let script = model.shared.script.as_ref();
+fn latest_news<'a>(situation: &Situation, model: LabModel<'a>, view: &View) -> Option<&'a JournalEntry> {
+    let script = model.script();
     let is_current = |(_, entry): &(usize, &JournalEntry)| script.is_some() || is_recent(entry, model);
     for (number, entry) in entries_to_show(model).take_while(is_current) {
         // The lesson has allowed for this failure, and the command's own error has an entry too.
@@ -108,7 +108,7 @@ fn latest_news<'a>(situation: &Situation, model: Model<'a>, view: &View) -> Opti
 
 /// Whether an entry is about what the lesson does or intends, which its texts explain. What the learner does is news, and
 /// so is a command that the lab runs in their place.
-fn is_planned(number: usize, entry: &JournalEntry, script: &Script, model: Model) -> bool {
+fn is_planned(number: usize, entry: &JournalEntry, script: &Script, model: LabModel) -> bool {
     let step = script.results.partition_point(|result| result.after <= number);
     let is_turn = script.steps.get(step).is_some_and(|step| step.by_learner);
     let is_task_open = script.has_open_task();
@@ -142,12 +142,12 @@ fn is_about_machine(kind: &EntryKind) -> bool {
     )
 }
 
-fn is_recent(entry: &JournalEntry, model: Model) -> bool {
+fn is_recent(entry: &JournalEntry, model: LabModel) -> bool {
     model.shared.now.ms_since(entry.at) < NEWS_MS
 }
 
 /// Whether the entry is about a state that the state line, the title or the cluster's drawing shows while it lasts.
-fn is_drawn(entry: &JournalEntry, situation: &Situation, model: Model) -> bool {
+fn is_drawn(entry: &JournalEntry, situation: &Situation, model: LabModel) -> bool {
     match &entry.kind {
         EntryKind::Command(command) | EntryKind::CommandDone(command) => {
             let is_running = model.shared.ops.values().any(|op| op.command.as_ref() == Some(command));
@@ -186,7 +186,7 @@ fn is_drawn(entry: &JournalEntry, situation: &Situation, model: Model) -> bool {
 }
 
 /// Whether the entry reports a statement that was typed in psql, or its result.
-fn is_about_psql(entry: &JournalEntry, model: Model) -> bool {
+fn is_about_psql(entry: &JournalEntry, model: LabModel) -> bool {
     let sql = entry.kind.commands().first().and_then(Command::sql);
     let last = model
         .shared
@@ -197,7 +197,7 @@ fn is_about_psql(entry: &JournalEntry, model: Model) -> bool {
 }
 
 /// Who gave the command that an entry is about. The entry with its result is always the lab's.
-fn issuer_of(command: &Command, entry: &JournalEntry, model: Model) -> Actor {
+fn issuer_of(command: &Command, entry: &JournalEntry, model: LabModel) -> Actor {
     let is_start = |other: &&JournalEntry| {
         other.at <= entry.at && matches!(&other.kind, EntryKind::Command(given) if given == command)
     };
@@ -205,13 +205,13 @@ fn issuer_of(command: &Command, entry: &JournalEntry, model: Model) -> Actor {
     start.unwrap_or(entry).actor
 }
 
-fn is_effect_drawn(command: &Command, actor: Actor, situation: &Situation, model: Model) -> bool {
+fn is_effect_drawn(command: &Command, actor: Actor, situation: &Situation, model: LabModel) -> bool {
     if *command == Command::VERIFY {
         let has_earlier_loss = matches!(situation, Situation::FailedOver(failover, _) if failover.has_earlier_loss());
         let has_counted = model.current_verification().is_some();
         return has_counted && (has_earlier_loss || matches!(situation, Situation::LostWrites(..)));
     }
-    if command.is_conflict() && model.shared.script.is_none() {
+    if command.is_conflict() && model.script().is_none() {
         return model
             .shared
             .current_conflict_row()
@@ -219,7 +219,7 @@ fn is_effect_drawn(command: &Command, actor: Actor, situation: &Situation, model
     }
     // The transcript has the output of a lesson's shell commands.
     if command.shell_script().is_some() {
-        return model.shared.script.is_some() && matches!(actor, Actor::Script | Actor::Lab);
+        return model.script().is_some() && matches!(actor, Actor::Script | Actor::Lab);
     }
     if command.is_burst() {
         let is_marked = *command == WorkloadCommand::Write(1).into() && model.shared.marked_write.is_some();
@@ -233,8 +233,8 @@ fn is_effect_drawn(command: &Command, actor: Actor, situation: &Situation, model
 }
 
 /// Whether the entry reports a failure that no lesson explains.
-fn is_unexpected_failure(entry: &JournalEntry, model: Model) -> bool {
-    let is_playing = model.shared.script.as_ref().is_some_and(|script| !script.is_over());
+fn is_unexpected_failure(entry: &JournalEntry, model: LabModel) -> bool {
+    let is_playing = model.script().is_some_and(|script| !script.is_over());
     let is_explained = entry.actor == Actor::Script || (entry.actor == Actor::Lab && is_playing);
     entry.tone == Tone::Bad && !is_explained && is_recent(entry, model)
 }

@@ -12,7 +12,7 @@ use replab_model::diagnosis::situation::{Situation, Trouble};
 use replab_model::lessons::script::Script;
 use replab_model::vocabulary::terms::CommitLevel;
 use replab_model::vocabulary::text::{capitalize, joined};
-use replab_model::{Model, NodeName};
+use replab_model::{LabModel, NodeName};
 
 use super::headline::describe_trouble;
 use super::{answer, lost_writes, measured_effect};
@@ -20,17 +20,17 @@ use crate::panels::commits;
 use crate::text::metrics;
 
 /// The sentence in several forms, the longest first. `model` is the group that the situation is about.
-pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
+pub(super) fn sentences(situation: &Situation, model: LabModel) -> Vec<String> {
     if let Some((_, why)) = &model.shared.engine_down {
         return vec![why.clone()];
     }
-    if model.shared.script.as_ref().is_some_and(Script::is_awaiting_answer) {
+    if model.script().is_some_and(Script::is_awaiting_answer) {
         return Vec::new();
     }
     if let Some(countdown) = describe_election(model).or_else(|| describe_lease(model)) {
         return vec![countdown];
     }
-    if let Some(script) = &model.shared.script {
+    if let Some(script) = model.script() {
         return sentences_in_lesson(situation, script, model);
     }
 
@@ -92,7 +92,7 @@ pub(super) fn sentences(situation: &Situation, model: Model) -> Vec<String> {
 }
 
 /// A lesson explains what will happen and what to do, or asks about it. So this only adds what was observed.
-fn sentences_in_lesson(situation: &Situation, script: &Script, model: Model) -> Vec<String> {
+fn sentences_in_lesson(situation: &Situation, script: &Script, model: LabModel) -> Vec<String> {
     let explanation = match situation {
         _ if script.disclosure().hides_diagnosis => None,
         Situation::LostWrites(failover, work) => return lost_writes::sentences(model, failover.as_ref(), work),
@@ -106,7 +106,7 @@ fn sentences_in_lesson(situation: &Situation, script: &Script, model: Model) -> 
 }
 
 /// The election that is waiting, or the countdown of automatic failover.
-fn describe_election(model: Model) -> Option<String> {
+fn describe_election(model: LabModel) -> Option<String> {
     if let Some(election) = model.waiting_election() {
         return Some(format!(
             "The election is waiting for {}.",
@@ -124,9 +124,9 @@ fn describe_election(model: Model) -> Option<String> {
     })
 }
 
-fn describe_lease(model: Model) -> Option<String> {
+fn describe_lease(model: LabModel) -> Option<String> {
     let patroni = model.patroni.as_ref()?;
-    if !patroni.has_quorum() && model.shared.script.is_none() {
+    if !patroni.has_quorum() && model.script().is_none() {
         return Some("etcd has no quorum, so no node can renew or take the lease.".to_owned());
     }
     let lease = patroni.expiring_lease()?;
@@ -134,7 +134,7 @@ fn describe_lease(model: Model) -> Option<String> {
 }
 
 /// When PostgreSQL will notice a silent fault.
-fn describe_timeout(model: Model) -> Option<String> {
+fn describe_timeout(model: LabModel) -> Option<String> {
     let left_ms = model.troubles().iter().find_map(|trouble| match trouble {
         Trouble::Fault(fault) => model.ms_until_fault_noticed(fault),
         _ => None,
@@ -185,14 +185,14 @@ fn describe_conflict(row: &ConflictRow) -> [String; 2] {
     }
 }
 
-fn describe_unsent_writes(model: Model) -> Option<String> {
+fn describe_unsent_writes(model: LabModel) -> Option<String> {
     let primary = model.primary.as_ref()?;
     Some(format!(
         "Any writes that {primary} hadn't passed on yet stay there until it is back."
     ))
 }
 
-fn describe_stale_servers(model: Model) -> String {
+fn describe_stale_servers(model: LabModel) -> String {
     let readers = &model.readers;
     let is_stale = |name: &&NodeName| readers.stale_share_of(name).is_some_and(StaleShare::is_notable);
     let servers = joined(readers.targets.nodes.iter().filter(is_stale), " and ");
@@ -217,7 +217,7 @@ fn with_troubles(forms: Vec<String>, troubles: &[Trouble]) -> Vec<String> {
 }
 
 /// What will end the time without a primary.
-fn describe_way_out(model: Model) -> Option<String> {
+fn describe_way_out(model: LabModel) -> Option<String> {
     if let Some(handover) = model.active_handover() {
         let name = if handover.kind == HandoverKind::Switchover {
             "switchover"
@@ -263,7 +263,7 @@ fn describe_doubt(loss: Option<&ChangeLoss>) -> Option<String> {
 }
 
 /// The journal's explanation of a finding that is still there, without what the state line says.
-fn explain_finding(situation: &Situation, model: Model) -> Option<String> {
+fn explain_finding(situation: &Situation, model: LabModel) -> Option<String> {
     if model.nodes.iter().all(|node| node.symptoms.is_empty()) {
         return None;
     }
@@ -291,7 +291,7 @@ fn explain_finding(situation: &Situation, model: Model) -> Option<String> {
 }
 
 /// What the commits of the lab's clients wait for.
-fn describe_commit_wait(model: Model) -> Option<String> {
+fn describe_commit_wait(model: LabModel) -> Option<String> {
     let server = model.write_target_name()?;
     let required = model.required_standbys();
     let awaited = required.describe();

@@ -8,7 +8,7 @@ use replab_model::cluster::work::loss_status::{ChangeLoss, ClientLoss, Doubt, Lo
 use replab_model::cluster::work::stale_share::StaleShare;
 use replab_model::diagnosis::situation::{Failover, Severity, Situation, Trouble, Unsettled};
 use replab_model::vocabulary::text::{capitalize, joined, singular_or_plural};
-use replab_model::{Fault, Model, Node, NodeName};
+use replab_model::{Fault, LabModel, Node, NodeName};
 
 use crate::panels::writes;
 use crate::text::{metrics, prose};
@@ -33,7 +33,7 @@ impl Headline {
     }
 
     /// `model` is the group that the situation is about.
-    pub(crate) fn of(situation: &Situation, model: Model) -> Self {
+    pub(crate) fn of(situation: &Situation, model: LabModel) -> Self {
         match situation {
             Situation::Stale(since) => {
                 let time = metrics::format_elapsed(model.shared.now.ms_since(*since));
@@ -135,7 +135,7 @@ pub(crate) fn severity_style(severity: Severity, theme: &Theme) -> Style {
     }
 }
 
-fn engine(model: Model<'_>) -> &str {
+fn engine(model: LabModel<'_>) -> &str {
     if model.shared.runtime.is_empty() {
         "the engine"
     } else {
@@ -143,7 +143,7 @@ fn engine(model: Model<'_>) -> &str {
     }
 }
 
-fn describe_missing_primary(model: Model, name: Option<&NodeName>) -> String {
+fn describe_missing_primary(model: LabModel, name: Option<&NodeName>) -> String {
     let Some(node) = name.and_then(|name| model.node(name)) else {
         return "no server accepts writes".to_owned();
     };
@@ -166,7 +166,7 @@ fn describe_missing_primary(model: Model, name: Option<&NodeName>) -> String {
     format!("{} {state}", node.name)
 }
 
-fn blocked(model: Model, commits: u64, longest_us: u64) -> Headline {
+fn blocked(model: LabModel, commits: u64, longest_us: u64) -> Headline {
     let label = match longest_us / 1_000_000 {
         0 => "■ BLOCKED:".to_owned(),
         seconds @ ..60 => format!("■ BLOCKED for {seconds} s:"),
@@ -186,7 +186,7 @@ fn blocked(model: Model, commits: u64, longest_us: u64) -> Headline {
 }
 
 /// Whom the blocked commits are waiting for, and a clause about what is wrong there.
-pub(crate) fn describe_awaited(model: Model) -> (String, Option<&'static str>) {
+pub(crate) fn describe_awaited(model: LabModel) -> (String, Option<&'static str>) {
     let required = model.required_standbys();
     let awaited = required.describe();
     let Some(server) = model.write_target_name() else {
@@ -206,7 +206,7 @@ pub(crate) fn describe_awaited(model: Model) -> (String, Option<&'static str>) {
     (awaited, reason)
 }
 
-fn why_standby_is_silent(model: Model, server: &NodeName, name: &str) -> Option<&'static str> {
+fn why_standby_is_silent(model: LabModel, server: &NodeName, name: &str) -> Option<&'static str> {
     let node = model.nodes.iter().find(|node| node.connects_as(name));
     if node.is_some_and(Node::is_frozen) {
         return Some("which is frozen");
@@ -328,7 +328,7 @@ fn describe_stale_share(share: StaleShare) -> &'static str {
     }
 }
 
-fn describe_healthy(model: Model) -> Vec<String> {
+fn describe_healthy(model: LabModel) -> Vec<String> {
     if model.shared.primaries.len() > 1 {
         return vec![format!("{} primaries accept writes", model.shared.primaries.len())];
     }
@@ -337,7 +337,7 @@ fn describe_healthy(model: Model) -> Vec<String> {
     };
 
     let short = format!("{primary} is the primary");
-    if model.shared.script.is_none()
+    if model.script().is_none()
         && let Some(share) = model.readers.latest.share()
     {
         return vec![format!("{short}, and {}", describe_stale_share(share)), short];

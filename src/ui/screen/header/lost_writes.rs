@@ -6,12 +6,12 @@ use replab_model::cluster::work::loss_status::{ClientLoss, LostWork};
 use replab_model::cluster::work::verdict::{Verdict, Verification};
 use replab_model::diagnosis::situation::Failover;
 use replab_model::vocabulary::text::{capitalize, joined, singular_or_plural};
-use replab_model::{Model, NodeName};
+use replab_model::{LabModel, NodeName};
 
 use crate::text::metrics;
 
 /// The sentence in several forms, the longest first. With a `failover`, the loss is its own.
-pub(super) fn sentences(model: Model, failover: Option<&Failover>, work: &LostWork) -> Vec<String> {
+pub(super) fn sentences(model: LabModel, failover: Option<&Failover>, work: &LostWork) -> Vec<String> {
     let earlier = failover.and_then(describe_earlier_loss);
     let with_earlier = |text: String| match &earlier {
         Some(earlier) => vec![format!("{text} {earlier}").trim_start().to_owned(), earlier.clone()],
@@ -50,7 +50,7 @@ pub(super) fn sentences(model: Model, failover: Option<&Failover>, work: &LostWo
 }
 
 /// Which servers have or may have these lost writes. Unless it is empty, it ends with a space.
-fn describe_whereabouts(model: Model, verification: &Verification, lost: &WriteIds) -> String {
+fn describe_whereabouts(model: LabModel, verification: &Verification, lost: &WriteIds) -> String {
     let holds_some = |(_, held): &(&NodeName, &WriteIds)| !ids_intersection(held, lost).is_empty();
     let holders = joined(
         verification.held.iter().filter(holds_some).map(|(name, _)| name),

@@ -6,7 +6,7 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::{LabStage, Model, Node};
+use replab_model::{LabModel, LabStage, Node};
 
 use crate::panels::rule_text;
 use crate::text::{metrics, prose};
@@ -20,7 +20,7 @@ const MIN_WIDTH_FOR_VERSION: u16 = 130;
 const MAX_COMMAND_WIDTH: usize = 40;
 const MIN_COMMAND_WIDTH: usize = 16;
 
-pub(crate) fn draw_title_line(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+pub(crate) fn draw_title_line(buf: &mut Buffer, area: Rect, model: LabModel, view: &View) {
     let theme = &view.theme;
     // Without colour, a filled line would run together with an alarm in the next one.
     if theme.mode != ColourMode::None {
@@ -35,7 +35,7 @@ pub(crate) fn draw_title_line(buf: &mut Buffer, area: Rect, model: Model, view: 
     let available = usize::from(area.width).saturating_sub(right.width() + 1);
 
     let lesson = match view.lesson_number {
-        Some(number) if model.shared.script.is_some() => format!(" · lesson {number:02}"),
+        Some(number) if model.script().is_some() => format!(" · lesson {number:02}"),
         _ => String::new(),
     };
     let mut left = line![span!(theme.strong; " replab{lesson}")];
@@ -57,7 +57,7 @@ pub(crate) fn draw_title_line(buf: &mut Buffer, area: Rect, model: Model, view: 
     let command = running_command(model, view, available.saturating_sub(left.width()));
     let available = available.saturating_sub(command.as_ref().map_or(0, Span::width));
     right.spans.splice(0..0, command);
-    if area.width >= MIN_WIDTH_FOR_VERSION || model.shared.stage != LabStage::Live || model.shared.script.is_some() {
+    if area.width >= MIN_WIDTH_FOR_VERSION || model.shared.stage != LabStage::Live || model.script().is_some() {
         add_notes(&mut left, version_and_runtime(model, view), available, theme);
     }
 
@@ -66,7 +66,7 @@ pub(crate) fn draw_title_line(buf: &mut Buffer, area: Rect, model: Model, view: 
 }
 
 /// Whether a task hides what the lab is doing.
-pub(super) fn is_secret(model: Model, view: &View) -> bool {
+pub(super) fn is_secret(model: LabModel, view: &View) -> bool {
     view.hides_panels(model) || model.shared.disclosure().hides_preparation
 }
 
@@ -79,7 +79,7 @@ fn add_notes(line: &mut Line<'static>, notes: Vec<Span<'static>>, max_width: usi
     }
 }
 
-fn unusual_settings(model: Model, view: &View) -> Vec<Span<'static>> {
+fn unusual_settings(model: LabModel, view: &View) -> Vec<Span<'static>> {
     let theme = &view.theme;
     let mut notes = Vec::new();
     if model.shared.stage != LabStage::Live || is_secret(model, view) {
@@ -88,7 +88,7 @@ fn unusual_settings(model: Model, view: &View) -> Vec<Span<'static>> {
 
     let writer = &model.writer;
     let is_usual = writer.level() == CommitLevel::On && writer.default_level.level == CommitLevel::On;
-    if !is_usual && model.shared.script.is_none() {
+    if !is_usual && model.script().is_none() {
         notes.push(span!(theme.strong; "commit {}", writer.describe_level()));
     }
     // Without the heartbeat PostgreSQL's own delays show: the screen must say so.
@@ -101,7 +101,7 @@ fn unusual_settings(model: Model, view: &View) -> Vec<Span<'static>> {
     notes
 }
 
-fn version_and_runtime(model: Model, view: &View) -> Vec<Span<'static>> {
+fn version_and_runtime(model: LabModel, view: &View) -> Vec<Span<'static>> {
     let mut notes = Vec::new();
     if !model.shared.postgres.is_empty() {
         notes.push(span!("PostgreSQL {}", model.shared.postgres));
@@ -113,7 +113,7 @@ fn version_and_runtime(model: Model, view: &View) -> Vec<Span<'static>> {
 }
 
 /// The oldest command in progress. A statement that a lesson repeats would flicker; the lesson's panel has it.
-fn running_command(model: Model, view: &View, max_width: usize) -> Option<Span<'static>> {
+fn running_command(model: LabModel, view: &View, max_width: usize) -> Option<Span<'static>> {
     if max_width < MIN_COMMAND_WIDTH || is_secret(model, view) || view.medium == Medium::Slide {
         return None;
     }
@@ -132,7 +132,7 @@ fn running_command(model: Model, view: &View, max_width: usize) -> Option<Span<'
     Some(span!(view.theme.info; "{} {command} {state}  ", spinner_frame(model.shared.now)))
 }
 
-fn clock_line(model: Model, view: &View) -> Line<'static> {
+fn clock_line(model: LabModel, view: &View) -> Line<'static> {
     let theme = &view.theme;
     if view.medium == Medium::Slide {
         return Line::default();
@@ -182,7 +182,7 @@ fn clock_line(model: Model, view: &View) -> Line<'static> {
 
 /// The rule of the server that the clients write to, as the server spells it; a note if it may be stale; and their
 /// style.
-fn sync_rule_label(model: Model, theme: &Theme) -> (String, &'static str, Style) {
+fn sync_rule_label(model: LabModel, theme: &Theme) -> (String, &'static str, Style) {
     let is_fresh = model.write_target_node().is_some_and(Node::is_responding) && model.shared.engine_down.is_none();
     let stale_note = if is_fresh { "" } else { " (last known)" };
     let server = match model.group_name {
@@ -200,7 +200,7 @@ fn sync_rule_label(model: Model, theme: &Theme) -> (String, &'static str, Style)
 }
 
 /// Patroni writes a bare name for `FIRST 1`, which wouldn't look like a rule here.
-fn spell_rule(model: Model, text: &str) -> String {
+fn spell_rule(model: LabModel, text: &str) -> String {
     match model.write_target_rule() {
         Some(rule) if model.patroni.is_some() => rule.to_setting_value(),
         _ => text.trim().to_owned(),

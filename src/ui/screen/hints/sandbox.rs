@@ -5,7 +5,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::text::{Line, Span};
-use replab_model::{Model, NodeName};
+use replab_model::{LabModel, NodeName};
 
 use crate::input::bindings::binding_for;
 use crate::input::bindings::next_steps::{NextStep, next_steps};
@@ -46,7 +46,7 @@ const URGENT_KEYS: [Key; 2] = [Key::Char('F'), Key::Char('k')];
 /// One wording of a suggestion: keys with their labels.
 type Wording = Vec<(String, String)>;
 
-pub(super) fn render(buf: &mut Buffer, area: Rect, model: Model, view: &View) {
+pub(super) fn render(buf: &mut Buffer, area: Rect, model: LabModel, view: &View) {
     let theme = &view.theme;
     let gap = if area.width < WIDE { " " } else { "  " };
     let mut main = Line::default();
@@ -84,7 +84,7 @@ fn wording(key: impl ToString, label: impl Into<String>) -> Wording {
 }
 
 /// What leads on from here, the most urgent first. Each has its wordings, from the longest to the shortest.
-fn suggestions(model: Model, view: &View) -> Vec<Vec<Wording>> {
+fn suggestions(model: LabModel, view: &View) -> Vec<Vec<Wording>> {
     let steps = next_steps(model);
     let (repairs, ideas): (Vec<&NextStep>, Vec<&NextStep>) = steps.iter().partition(|step| step.repairs);
 
@@ -121,7 +121,7 @@ fn suggestions(model: Model, view: &View) -> Vec<Vec<Wording>> {
 }
 
 /// The selected node, if the step's key would act on that instead of the step's own.
-fn node_acted_on_instead<'a>(step: &NextStep, model: Model<'a>, view: &View) -> Option<&'a NodeName> {
+fn node_acted_on_instead<'a>(step: &NextStep, model: LabModel<'a>, view: &View) -> Option<&'a NodeName> {
     let selected = &view.selected_node(model)?.name;
     let is_available = binding_for(step.key)?.unavailable_reason(model, view).is_none();
     (step.key != WHY && step.node? != selected && is_available).then_some(selected)
@@ -129,7 +129,7 @@ fn node_acted_on_instead<'a>(step: &NextStep, model: Model<'a>, view: &View) -> 
 
 /// "j rejoin p"; where another node must be selected first, "↑↓ select s2 to repoint" or "↑↓ s2, F repoint". `Y`
 /// explains every repair, so it stands in for one that doesn't fit.
-fn step_wordings(step: &NextStep, model: Model, view: &View) -> Vec<Wording> {
+fn step_wordings(step: &NextStep, model: LabModel, view: &View) -> Vec<Wording> {
     let NextStep { key, verb, .. } = *step;
     let selected = node_acted_on_instead(step, model, view);
     let whole = match (step.node, selected) {

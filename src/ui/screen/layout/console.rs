@@ -109,7 +109,7 @@ impl PaneAllocator<'_> {
     }
 
     pub(super) fn pointed_panel(&self) -> Option<Panel> {
-        panels_of(self.model.shared.script.as_ref()?.highlights(), self.model).next()
+        panels_of(self.model.script()?.highlights(), self.model).next()
     }
 
     pub(super) fn lay_out_with_console(&mut self, body: Rect) {
@@ -158,8 +158,7 @@ impl PaneAllocator<'_> {
     /// Puts the picture, the text and the console one below the other. The console gets every line that the others don't
     /// need.
     fn stack_lesson_and_console(&mut self, body: Rect) {
-        let is_working =
-            self.is_console_in_use() && self.model.shared.script.as_ref().is_some_and(Script::has_open_task);
+        let is_working = self.is_console_in_use() && self.model.script().is_some_and(Script::has_open_task);
         let wanted = match self.view.prompt() {
             None if is_working => TASK_HEIGHT,
             _ if self.is_console_in_use() => SQUEEZED_HEIGHT,

@@ -5,7 +5,7 @@
 //! recipe, or for something unforeseen such as a hint or an error.
 
 use ratatui::layout::Rect;
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::lessons::script::{HighlightTarget, Script, Step, StepProgress};
 
 use crate::panels::topology::wal_bars;
@@ -29,17 +29,16 @@ pub(super) const PANEL_HEIGHT: u16 = 5;
 const FULL_TABLE_HEIGHT: u16 = 14;
 
 /// The panels that a text highlights and that exist now, without the cluster.
-pub(super) fn panels_of<'a>(highlights: &'a [HighlightTarget], model: Model<'a>) -> impl Iterator<Item = Panel> {
+pub(super) fn panels_of<'a>(highlights: &'a [HighlightTarget], model: LabModel<'a>) -> impl Iterator<Item = Panel> {
     let panels = highlights.iter().filter_map(Panel::for_highlight);
     panels.filter(move |panel| *panel != Panel::Cluster && panel.is_available(model))
 }
 
 /// The panels that the lesson has highlighted so far, the latest first.
-pub(crate) fn highlighted_so_far(model: Model<'_>) -> impl Iterator<Item = Panel> {
+pub(crate) fn highlighted_so_far(model: LabModel<'_>) -> impl Iterator<Item = Panel> {
     model
-        .shared
-        .script
-        .iter()
+        .script()
+        .into_iter()
         .flat_map(Script::highlights_so_far)
         .flat_map(move |all| panels_of(all, model))
 }
@@ -75,7 +74,7 @@ impl PaneAllocator<'_> {
     /// If the text and its panel don't both fit, the large sentence stands in for the text. It can't do that for
     /// choices, instructions or the lesson's result.
     pub(super) fn lay_out_below_large_text(&mut self, body: Rect) {
-        let Some(script) = &self.model.shared.script else {
+        let Some(script) = self.model.script() else {
             return;
         };
         if body.height >= 20 {
@@ -106,7 +105,7 @@ impl PaneAllocator<'_> {
 
     /// Whether the text is a recipe that must be shown whole. It need not be while the user has focused another panel.
     pub(super) fn shows_recipe(&self) -> bool {
-        let step = self.model.shared.script.as_ref().and_then(Script::displayed_text_step);
+        let step = self.model.script().and_then(Script::displayed_text_step);
         matches!(self.view.focus, Panel::Cluster | Panel::Lesson | Panel::Console) && step.is_some_and(Step::is_recipe)
     }
 
@@ -115,7 +114,7 @@ impl PaneAllocator<'_> {
             return (body.height * 40 / 100).max(PANEL_HEIGHT);
         }
 
-        let script = self.model.shared.script.as_ref();
+        let script = self.model.script();
         let steps = script.map_or(&[][..], |script| &script.steps);
         let has_diagram = steps
             .iter()
@@ -158,7 +157,7 @@ impl PaneAllocator<'_> {
     }
 
     pub(super) fn is_about_bars(&self) -> bool {
-        self.model.shared.script.as_ref().is_some_and(Script::is_about_bars)
+        self.model.script().is_some_and(Script::is_about_bars)
     }
 
     pub(super) fn focused_or_pointed_panel(&self) -> Option<Panel> {
@@ -179,7 +178,7 @@ impl PaneAllocator<'_> {
             return None;
         }
 
-        let script = self.model.shared.script.as_ref();
+        let script = self.model.script();
         let latest = script.and_then(|script| script.highlights_so_far().next());
         let fits = |panel: &Panel| self.fits_below_rows(*panel, self.with_title_line(area));
         let mut earlier = self.earlier_panels().into_iter();
@@ -211,7 +210,7 @@ impl PaneAllocator<'_> {
 
     /// The lines that a panel needs below the rows, with its frame.
     fn min_height(&self, panel: Panel) -> u16 {
-        let script = self.model.shared.script.as_ref();
+        let script = self.model.script();
         let has_highlighted = script.is_some_and(|script| script.highlights_so_far().next().is_some());
         let is_highlighted = highlighted_so_far(self.model).any(|other| other == panel);
         match panel {
@@ -293,7 +292,7 @@ impl PaneAllocator<'_> {
     /// Places the panel, and below it a second one that the text highlights, if both fit. A highlighted panel or a
     /// diagram has tabs only while it is focused: they would cover the label "look here" or the legend.
     fn place_lesson_panel(&mut self, panel: Panel, mut area: Rect) {
-        let highlights = self.model.shared.script.as_ref().map_or(&[][..], Script::highlights);
+        let highlights = self.model.script().map_or(&[][..], Script::highlights);
         let highlighted: Vec<Panel> = panels_of(highlights, self.model).collect();
         let height = |panel: Panel| if panel.is_diagram() { DIAGRAM.1 } else { PANEL_HEIGHT };
         let fits = |other: &Panel| {

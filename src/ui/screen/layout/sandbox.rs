@@ -94,7 +94,7 @@ impl PaneAllocator<'_> {
     /// Whether a panel stands beside the cluster while the console has the lower part of the screen.
     pub(super) fn needs_panel_beside_cluster(&self) -> bool {
         let deck = self.unplaced_panels();
-        self.model.shared.script.is_some()
+        self.model.script().is_some()
             || deck.contains(&self.view.focus)
             || self.front_panel(&deck) != Some(Panel::Timeline)
     }

@@ -13,7 +13,7 @@ const MIN_HEIGHT: u16 = 2;
 impl PaneAllocator<'_> {
     /// The solution of one task gives way when the learner begins the next one.
     pub(super) fn shows_transcript(&self) -> bool {
-        let Some(script) = &self.model.shared.script else {
+        let Some(script) = self.model.script() else {
             return false;
         };
         let is_working = script.has_open_task() && !script.showing_solution && self.view.terminals.is_used_since_text;

@@ -1,6 +1,6 @@
 //! Completions at the command prompt: verbs, then node names, words and settings, from the commands' own table.
 
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::{Command, CommandSpec, PatroniSetting, all_command_specs};
 use replab_model::cluster::patroni::ETCD;
 
@@ -62,10 +62,10 @@ fn new_completion(whole_line: impl Into<String>, help: impl Into<String>) -> Com
 }
 
 /// What could follow, the best first.
-pub(super) fn completions(model: Model, typed: &str) -> Vec<Completion> {
+pub(super) fn completions(model: LabModel, typed: &str) -> Vec<Completion> {
     let typed = typed.trim_start();
     let mut found = Vec::new();
-    if let Some(script) = &model.shared.script
+    if let Some(script) = model.script()
         && let Some(expected) = script.expected_command()
     {
         let expected = expected.to_string();
@@ -78,7 +78,7 @@ pub(super) fn completions(model: Model, typed: &str) -> Vec<Completion> {
     found
 }
 
-fn general_completions(model: Model, typed: &str) -> Vec<Completion> {
+fn general_completions(model: LabModel, typed: &str) -> Vec<Completion> {
     let Some((verb, args)) = typed.split_once(' ') else {
         return verb_completions(typed);
     };
@@ -134,7 +134,7 @@ fn verb_completions(typed: &str) -> Vec<Completion> {
     found
 }
 
-fn sync_rule_completions(model: Model, typed: &str) -> Vec<Completion> {
+fn sync_rule_completions(model: LabModel, typed: &str) -> Vec<Completion> {
     let direct_standbys = model
         .nodes
         .iter()
@@ -159,7 +159,7 @@ fn sync_rule_completions(model: Model, typed: &str) -> Vec<Completion> {
 
 /// The words that complete `typed` as the argument at `arg_index`, each with its help.
 fn argument_completions<'a>(
-    model: Model<'a>,
+    model: LabModel<'a>,
     spec: &CommandSpec,
     arg_index: usize,
     typed: &str,

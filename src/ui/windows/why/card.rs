@@ -3,9 +3,10 @@
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::command::Command;
 use replab_model::cluster::symptom::Level;
+use replab_model::commands::repair_effect::describe_as_repair;
 use replab_model::diagnosis::explanation::Diagnosis;
 
 use crate::input::bindings::next_steps::key_for;
@@ -39,13 +40,13 @@ pub(super) fn command_for(key: Key, finding: &Diagnosis) -> Option<&Command> {
 pub(super) fn lines(
     finding: &Diagnosis,
     level: Level,
-    model: Model,
+    model: LabModel,
     width: usize,
     theme: &Theme,
 ) -> Vec<Line<'static>> {
     let mut keys: Vec<(Key, String)> = repairs(finding)
         .into_iter()
-        .map(|(key, command)| (key, command.describe_as_repair(model)))
+        .map(|(key, command)| (key, describe_as_repair(&command, model.state())))
         .collect();
     let details = match (&finding.other_repair, finding.fix.is_empty()) {
         (Some(other), _) => format!("show the commands, or keep {}", other.keeps),

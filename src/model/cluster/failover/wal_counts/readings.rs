@@ -233,7 +233,7 @@ fn report_count(model: &mut ModelMut, node: &Node) {
     };
     let is_reported = view.wal_counts.reported.get(&node.name) == Some(&count.transactions);
     let is_rejoining = view.pending_start_of(&node.name).is_some();
-    let is_quiet = is_reported || node.accepts_writes() || (view.shared.script.is_some() && !is_rejoining);
+    let is_quiet = is_reported || node.accepts_writes() || (view.shared.lesson.is_playing && !is_rejoining);
     let Some(transactions) = count.describe_transactions() else {
         return;
     };

@@ -4,7 +4,6 @@ use super::is_settled;
 use crate::cluster::command::Command;
 use crate::cluster::journal::{EntryKind, Tone};
 use crate::cluster::nodes::sample::{Role, Sample};
-use crate::cluster::wording;
 use crate::vocabulary::sentences::Sentences;
 use crate::{ModelMut, NodeName};
 
@@ -78,29 +77,8 @@ pub(super) fn report_other_system_identifier(model: &mut ModelMut, name: &NodeNa
     model.foreign_node.get_or_insert(text);
 }
 
-/// Reports once that a standby has diverged from its upstream. Its log may say nothing: with equal timeline numbers
-/// PostgreSQL may keep streaming.
-pub(super) fn report_divergence(model: &mut ModelMut, name: &NodeName) {
-    let Some(node) = model.node(name).filter(|n| !n.was_seen_diverged && n.is_standby()) else {
-        return;
-    };
-    let Some(upstream) = model.upstream_of(node) else {
-        return;
-    };
-    if model.view().pending_start_of(name).is_some() || !model.has_other_history_than(node, upstream) {
-        return;
-    }
-
-    let text = wording::describe_diverged_standby(model.view(), name, &upstream.name);
-    if let Some(node) = model.node_mut(name) {
-        node.was_seen_diverged = true;
-    }
-
-    model.log(EntryKind::Diverged(name.clone()), Tone::Bad, text);
-}
-
 /// Reports a second primary once; not during a handover, when the last sample may be outdated.
-pub(super) fn report_second_primary(model: &mut ModelMut, name: &NodeName) {
+pub(crate) fn report_second_primary(model: &mut ModelMut, name: &NodeName) {
     if model.view().primary_may_change() || model.seen_promotion.is_some() {
         return;
     }

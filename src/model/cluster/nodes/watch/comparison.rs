@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::nodes::watch::{RowSet, Watch};
 use crate::cluster::work::loss_status::Loss;
-use crate::{Lab, Node, Stamp};
+use crate::{Cluster, Node, Stamp};
 
 type Values<'a> = &'a [Option<String>];
 
@@ -105,9 +105,9 @@ type Identity<'a> = (Values<'a>, usize);
 
 impl<'a> Comparison<'a> {
     /// Compares the live results of the lab's nodes. An outdated one is listed, but differs from none.
-    pub fn of(lab: &'a Lab, watch: &'a Watch) -> Self {
+    pub fn of(cluster: &'a Cluster, watch: &'a Watch) -> Self {
         let mut servers = Vec::new();
-        for group in &lab.groups {
+        for group in &cluster.groups {
             for node in &group.nodes {
                 let read = watch.servers.get(&node.name);
                 servers.push(Server {
@@ -146,12 +146,12 @@ impl<'a> Comparison<'a> {
             }
         }
 
-        let primary = if lab.group_count() == 1 {
+        let primary = if cluster.group_count() == 1 {
             only_live_primary(&servers)
         } else {
             None
         };
-        let failed = failed_primaries(lab, &servers, matching);
+        let failed = failed_primaries(cluster, &servers, matching);
         let at_promotion: Vec<_> = servers
             .iter()
             .filter_map(|server| {
@@ -200,9 +200,9 @@ impl<'a> Comparison<'a> {
 
 /// The indexes of the primaries that have failed, unless the failover is known to have lost nothing. A single value,
 /// such as a count, changes between any two readings, so it only counts after a known loss.
-fn failed_primaries(lab: &Lab, servers: &[Server], matching: Matching) -> Vec<usize> {
+fn failed_primaries(cluster: &Cluster, servers: &[Server], matching: Matching) -> Vec<usize> {
     let may_have_own_rows = |server: &Server| {
-        let model = lab.group_at(server.group);
+        let model = cluster.group_at(server.group);
         match model
             .change_that_abandoned(server.node)
             .map(|change| model.loss_of(change))

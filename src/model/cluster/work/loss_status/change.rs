@@ -95,7 +95,7 @@ impl Model<'_> {
     /// The same, or None where a lesson withholds it: it may ask what was lost, so it has to run `verify` first. During
     /// a task, it only has the writes that `verify` has missed.
     pub fn disclosed_loss_of(self, change: &PrimaryChange) -> Option<ChangeLoss> {
-        if self.shared.script.is_some() && change.counted.is_none() {
+        if self.shared.lesson.is_playing && change.counted.is_none() {
             return None;
         }
 

@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use replab_model::cluster::replication::wal_extent::WalExtent;
-use replab_model::{Lsn, Model};
+use replab_model::{LabModel, Lsn};
 
 use crate::marks;
 use crate::widgets::plot::fill_row;
@@ -36,7 +36,7 @@ impl WalScale {
     }
 
     /// Each extent comes with whether the scale must cover it.
-    pub(super) fn of_wal(model: Model, extents: impl Iterator<Item = (WalExtent, bool)>) -> Self {
+    pub(super) fn of_wal(model: LabModel, extents: impl Iterator<Item = (WalExtent, bool)>) -> Self {
         let rates = model.primary_node().map(|primary| primary.wal_rates);
         // A checkpoint only raises one of the two rates.
         let bytes_per_s = rates.map_or(0, |[last, previous]| last.min(previous));

@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
 use ratatui::widgets::{Block, BorderType, Widget};
-use replab_model::Model;
+use replab_model::LabModel;
 use replab_model::cluster::work::stale_share::StaleShare;
 use replab_model::diagnosis::clients::ClientsState;
 
@@ -42,7 +42,7 @@ struct Clients {
 }
 
 impl Clients {
-    fn writers(model: Model, theme: &Theme) -> Self {
+    fn writers(model: LabModel, theme: &Theme) -> Self {
         let plan = &model.writer.plan;
         let guests = model.writer.guests.map_or(0, |guests| guests.clients);
         let has_extra_session =
@@ -115,7 +115,7 @@ pub(super) fn render(buf: &mut Buffer, rows: &[Row], tree: &NodeTree, theme: &Th
     let model = tree.model;
     let plan = &model.writer.plan;
     // Many lessons only write with SQL.
-    let has_writers = plan.clients > 0 || model.shared.script.is_none();
+    let has_writers = plan.clients > 0 || model.script().is_none();
     let target = if has_writers {
         plan.target.as_ref().or(model.primary.as_ref())
     } else {
@@ -168,7 +168,7 @@ fn draw_note(buf: &mut Buffer, row: &Row, text: Option<String>, theme: &Theme) {
     widgets::draw_right_aligned(buf, line, Line::styled(text.unwrap_or_default(), theme.warn));
 }
 
-fn draw_clients(buf: &mut Buffer, row: &Row, clients: &Clients, model: Model, theme: &Theme) {
+fn draw_clients(buf: &mut Buffer, row: &Row, clients: &Clients, model: LabModel, theme: &Theme) {
     let area = row.areas.clients;
     let y = row.bar_y();
     let width = match area.width {

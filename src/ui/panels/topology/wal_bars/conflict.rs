@@ -3,7 +3,7 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use replab_model::cluster::primaries::conflict_row::ConflictRow;
-use replab_model::{Lab, Model, Stamp};
+use replab_model::{Lab, LabModel, Stamp};
 
 use super::Row;
 use crate::marks;
@@ -21,7 +21,7 @@ const LIVE_MS: u64 = 10_000;
 
 /// A lesson may ask what became of the row.
 pub(super) fn row_to_show(lab: &Lab) -> Option<ConflictRow> {
-    if lab.shared.script.is_some() {
+    if lab.script().is_some() {
         return None;
     }
     lab.shared.current_conflict_row()
@@ -48,7 +48,7 @@ pub(super) fn draw_heading(buf: &mut Buffer, area: Rect, conflict: &ConflictRow,
 }
 
 /// Only primaries are read.
-pub(super) fn draw_value(buf: &mut Buffer, row: &Row, model: Model, conflict: &ConflictRow, theme: &Theme) {
+pub(super) fn draw_value(buf: &mut Buffer, row: &Row, model: LabModel, conflict: &ConflictRow, theme: &Theme) {
     let values = model.shared.values_of_conflict_row(conflict);
     let (mark, text, style) = match model.group_name.as_ref().and_then(|group| values.get(group)) {
         Some(value) if row.has_origins => {

@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::style::Style;
 use ratatui::text::Line;
 use replab_model::cluster::work::marked_write::{MarkedWrite, Visibility};
-use replab_model::{Lab, Model};
+use replab_model::{Lab, LabModel};
 
 use super::bar;
 use super::layout::BOXED;
@@ -56,12 +56,19 @@ fn appearance(visibility: Visibility, theme: &Theme) -> (char, &'static [&'stati
 }
 
 /// `model` is the row's group. The scales are those of its WAL, and of the primaries' bars.
-pub(super) fn render(buf: &mut Buffer, row: &Row, model: Model, scales: (&Common, &Origins), lab: &Lab, theme: &Theme) {
+pub(super) fn render(
+    buf: &mut Buffer,
+    row: &Row,
+    model: LabModel,
+    scales: (&Common, &Origins),
+    lab: &Lab,
+    theme: &Theme,
+) {
     let Some(marked) = &lab.shared.marked_write else {
         return;
     };
     let source = lab.group_at(marked.group);
-    let visibility = marked.visibility_on(row.node, source);
+    let visibility = marked.visibility_on(row.node, source.state());
     let (mark, forms, style) = appearance(visibility, theme);
 
     let area = row.areas.answer;
@@ -101,7 +108,7 @@ pub(super) fn render(buf: &mut Buffer, row: &Row, model: Model, scales: (&Common
 /// None on a timeline that doesn't have the write. Its position is approximate, so the servers' answers correct it.
 fn column_in_wal(
     row: &Row,
-    model: Model,
+    model: LabModel,
     common: &Common,
     marked: &MarkedWrite,
     visibility: Visibility,
@@ -113,7 +120,7 @@ fn column_in_wal(
     let has_overhang = shape.overhang > shape.received;
 
     let end = match visibility {
-        _ if marked.is_lost(model) && is_on_its_timeline && has_overhang => {
+        _ if marked.is_lost(model.state()) && is_on_its_timeline && has_overhang => {
             end.clamp(shape.received + 1, shape.overhang)
         }
         Visibility::Visible => end.min(shape.overhang),

@@ -15,7 +15,7 @@ use ratatui::style::Style;
 use ratatui::text::Line;
 use replab_model::cluster::network::links::LinkEnd;
 use replab_model::cluster::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
-use replab_model::{Lab, Model, Node, Stamp};
+use replab_model::{Lab, LabModel, Node, Stamp};
 
 use super::bar::{self, BarLook, BarShape, Emphasis, WalScale};
 use super::{Row, server};
@@ -62,7 +62,7 @@ impl Origin {
         }
     }
 
-    fn of(lab: &Lab, from: Model, to: Model, theme: &Theme) -> Self {
+    fn of(lab: &Lab, from: LabModel, to: LabModel, theme: &Theme) -> Self {
         if from.number == to.number {
             return Self::own();
         }
@@ -94,7 +94,7 @@ impl Origin {
     }
 }
 
-fn subscription<'a>(from: Model<'a>, to: Model) -> Option<&'a SubscriptionStatus> {
+fn subscription<'a>(from: LabModel<'a>, to: LabModel) -> Option<&'a SubscriptionStatus> {
     let mut all = from.shared.drawn_subscriptions();
     all.find(|status| Some(&status.from) == from.group_name.as_ref() && Some(&status.to) == to.group_name.as_ref())
 }
@@ -111,13 +111,13 @@ fn failure_of(node: Option<&Node>) -> Option<&'static str> {
     }
 }
 
-fn is_arriving(status: &SubscriptionStatus, model: Model) -> bool {
+fn is_arriving(status: &SubscriptionStatus, model: LabModel) -> bool {
     let has_worker = status.state.is_healthy() || status.state == SubscriptionState::Silent;
     has_worker && !model.is_link_cut(&status.publisher, &status.subscriber)
 }
 
 /// The labels of a subscription, and their style if something is wrong.
-fn describe(status: &SubscriptionStatus, model: Model, theme: &Theme) -> (Vec<String>, Option<Style>) {
+fn describe(status: &SubscriptionStatus, model: LabModel, theme: &Theme) -> (Vec<String>, Option<Style>) {
     let with_sign = |sign: char, words: &[&str]| {
         let labels = words.iter().map(|word| format!("{sign} {word}"));
         labels.chain([sign.to_string()]).collect()
@@ -191,8 +191,8 @@ impl<'a> Origins<'a> {
     pub(super) fn column_of_write(
         &self,
         line: Rect,
-        from: Model,
-        to: Model,
+        from: LabModel,
+        to: LabModel,
         sent_at: Stamp,
         theme: &Theme,
     ) -> Option<u16> {
@@ -239,7 +239,7 @@ impl<'a> Origins<'a> {
     }
 
     /// Draws the bars of this group's primary.
-    pub(super) fn render(&self, buf: &mut Buffer, row: &Row, model: Model, theme: &Theme) {
+    pub(super) fn render(&self, buf: &mut Buffer, row: &Row, model: LabModel, theme: &Theme) {
         let origins = self
             .lab
             .iter()
@@ -311,7 +311,7 @@ fn position_of(moment: Stamp) -> u64 {
     moment.0.saturating_add(1 << 40)
 }
 
-fn look(row: &Row, model: Model, is_own: bool, origin: &Origin, theme: &Theme) -> BarLook {
+fn look(row: &Row, model: LabModel, is_own: bool, origin: &Origin, theme: &Theme) -> BarLook {
     BarLook {
         thickness: server::thickness(row, model),
         solid: server::solid_style(row.node, is_own, theme),
@@ -321,7 +321,7 @@ fn look(row: &Row, model: Model, is_own: bool, origin: &Origin, theme: &Theme) -
 }
 
 /// Among healthy origins, the slowest one changes all the time, so only one with a label is named.
-fn with_name_of_group(mut origin: Origin, from: Model) -> Origin {
+fn with_name_of_group(mut origin: Origin, from: LabModel) -> Origin {
     if let Some(name) = &from.group_name {
         for label in &mut origin.labels {
             *label = format!("from {name}: {label}");
@@ -331,8 +331,8 @@ fn with_name_of_group(mut origin: Origin, from: Model) -> Origin {
 }
 
 /// The last error of a subscription of this group. In a sandbox, the line below the state line explains it.
-pub(super) fn apply_error_in_lesson(model: Model<'_>) -> Option<&str> {
-    model.shared.script.as_ref()?;
+pub(super) fn apply_error_in_lesson(model: LabModel<'_>) -> Option<&str> {
+    model.script()?;
     let all = model.shared.drawn_subscriptions();
     let mut incoming = all.filter(|status| Some(&status.to) == model.group_name.as_ref());
     incoming.find_map(|status| status.last_error.as_deref())

@@ -8,7 +8,7 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, BorderType, Widget};
 use replab_model::cluster::replication::status::LinkStatus;
 use replab_model::vocabulary::text::count_with_noun;
-use replab_model::{Model, Node};
+use replab_model::{LabModel, Node};
 
 use super::bar::{self, BarLook, BarShape, Emphasis, Thickness};
 use super::layout::BOXED;
@@ -119,7 +119,7 @@ fn is_stopped(row: &Row) -> bool {
 }
 
 /// Red if the clients are suffering from this server's state, and amber if it only puts them at risk.
-fn alarm_style(row: &Row, model: Model, theme: &Theme) -> Option<Style> {
+fn alarm_style(row: &Row, model: LabModel, theme: &Theme) -> Option<Style> {
     let node = row.node;
     let is_needed = model.write_target_name() == Some(&node.name) && model.writer.away.is_none();
     let is_rival = node.is_primary() && node.accepts_writes() && model.primary.as_ref() != Some(&node.name);
@@ -190,7 +190,7 @@ fn draw_position(buf: &mut Buffer, row: &Row, tree: &NodeTree, theme: &Theme) {
 }
 
 /// The selection's mark, the glyph with the name, and the state.
-fn title_line(row: &Row, model: Model, alarm: Option<Style>, is_selected: bool, theme: &Theme) -> Line<'static> {
+fn title_line(row: &Row, model: LabModel, alarm: Option<Style>, is_selected: bool, theme: &Theme) -> Line<'static> {
     let node = row.node;
     let badge = node_badge::badge_for_node(model, node, theme);
     let style = alarm.unwrap_or(badge.style).bold();
@@ -226,7 +226,7 @@ fn title_line(row: &Row, model: Model, alarm: Option<Style>, is_selected: bool, 
 }
 
 /// A gauge of Patroni's lease, for the server that holds it.
-fn lease_spans(node: &Node, model: Model, theme: &Theme) -> Vec<Span<'static>> {
+fn lease_spans(node: &Node, model: LabModel, theme: &Theme) -> Vec<Span<'static>> {
     let Some(patroni) = &model.patroni else {
         return Vec::new();
     };
@@ -262,7 +262,7 @@ pub(super) fn solid_style(node: &Node, is_own: bool, theme: &Theme) -> Style {
     }
 }
 
-pub(super) fn thickness(row: &Row, model: Model) -> Thickness {
+pub(super) fn thickness(row: &Row, model: LabModel) -> Thickness {
     if row.areas.server.height > 1 {
         Thickness::Full
     } else if model.group_name.is_some() && !row.has_origins {
@@ -272,7 +272,7 @@ pub(super) fn thickness(row: &Row, model: Model) -> Thickness {
     }
 }
 
-fn look(row: &Row, model: Model, alarm: Option<Style>, theme: &Theme) -> BarLook {
+fn look(row: &Row, model: LabModel, alarm: Option<Style>, theme: &Theme) -> BarLook {
     let is_following = row.status.is_some() && row.marks.bytes_beyond_fork() == 0;
 
     BarLook {
@@ -284,7 +284,7 @@ fn look(row: &Row, model: Model, alarm: Option<Style>, theme: &Theme) -> BarLook
 }
 
 /// While some server is still on an earlier timeline, marks the part of a bar that came after the fork.
-fn draw_own_timeline(buf: &mut Buffer, line: Rect, row: &Row, model: Model, common: &Common, view: &View) {
+fn draw_own_timeline(buf: &mut Buffer, line: Rect, row: &Row, model: LabModel, common: &Common, view: &View) {
     let theme = &view.theme;
     let scale = &common.scale;
     let Some((fork, extent)) = common.fork.zip(row.marks.extent) else {

@@ -4,7 +4,7 @@ use replab_model::cluster::replication::wal_extent::WalExtent;
 use replab_model::cluster::work::ledger;
 use replab_model::cluster::work::loss_status::Loss;
 use replab_model::vocabulary::terms::SyncState;
-use replab_model::{Model, Node, NodeName};
+use replab_model::{LabModel, Node, NodeName};
 
 use super::is_plain_standby;
 use crate::panels::topology::links::StreamState;
@@ -54,7 +54,7 @@ pub enum BarNote {
 
 impl ServerMarks {
     /// Those of a group's servers.
-    pub fn of_group(model: Model) -> Vec<Self> {
+    pub fn of_group(model: LabModel) -> Vec<Self> {
         let tree = NodeTree::of(model);
         (0..tree.branches.len()).map(|branch| Self::of(&tree, branch)).collect()
     }
@@ -109,7 +109,7 @@ impl ServerMarks {
 }
 
 /// While nobody can write, a bar that grew would suggest that somebody is writing.
-fn without_heartbeat(extent: WalExtent, model: Model) -> WalExtent {
+fn without_heartbeat(extent: WalExtent, model: LabModel) -> WalExtent {
     match model.wal_end_without_heartbeat() {
         Some(end) if extent.fork.is_none() => WalExtent {
             end: extent.end.min(end),
@@ -120,12 +120,12 @@ fn without_heartbeat(extent: WalExtent, model: Model) -> WalExtent {
     }
 }
 
-fn has_lost_marked_write(node: &Node, model: Model) -> bool {
+fn has_lost_marked_write(node: &Node, model: LabModel) -> bool {
     let marked = model.shared.marked_write.as_ref();
-    marked.is_some_and(|marked| marked.server == node.name && marked.is_lost(model))
+    marked.is_some_and(|marked| marked.server == node.name && marked.is_lost(model.state()))
 }
 
-fn stranded_writes(node: &Node, model: Model) -> Option<BarNote> {
+fn stranded_writes(node: &Node, model: LabModel) -> Option<BarNote> {
     let verification = model.current_verification()?;
     let (writes, is_found) = match verification.held.get(&node.name) {
         Some(held) => (held, true),

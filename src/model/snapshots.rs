@@ -2,37 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::journal::JournalEntry;
 use crate::cluster::nodes::sql_result::SqlResult;
-use crate::lessons::condition::{Condition, Metric, QuantityValue};
+use crate::lessons::condition::{Condition, Metric};
 use crate::lessons::script::{Script, Step, StepProgress, TextMoment};
-use crate::{Lab, Model, Shared};
+use crate::{Lab, Shared};
 
 impl Lab {
-    /// The number of the group that a condition names, or of the group of its node; else the first.
-    pub(crate) fn group_of(&self, condition: &Condition) -> Option<usize> {
-        match condition.group() {
-            Some(name) => self.group_index_by_name(name),
-            None => Some(
-                condition
-                    .node()
-                    .and_then(|node| self.group_index_of_node(node))
-                    .unwrap_or(0),
-            ),
-        }
-    }
-
-    /// Whether a condition holds in its group, and its value.
-    pub(crate) fn check(&self, condition: &Condition) -> (bool, QuantityValue) {
-        match self.group_of(condition) {
-            Some(number) => condition.holds_with_value(self.group_at(number)),
-            None => (false, QuantityValue::Unknown),
-        }
-    }
-
     /// The value of each metric that the lesson's step shows or waits for, keyed by the metric's text.
     pub fn lesson_metric_values(&self) -> BTreeMap<String, String> {
-        let script = self.shared.script.as_ref();
+        let script = self.script();
         let shown = script.map_or_default(Script::shown_metrics);
         let watched = script
             .and_then(Script::current_step)
@@ -43,9 +21,9 @@ impl Lab {
         let value_of = |metric: &Metric| {
             let group_model = self
                 .iter()
-                .find(|group| metric.belongs_to_group(*group))
+                .find(|group| metric.belongs_to_group(group.state()))
                 .unwrap_or(self.first_group());
-            (metric.to_string(), metric.describe_current(group_model))
+            (metric.to_string(), metric.describe_current(group_model.state()))
         };
         shown.into_iter().chain(watched).map(value_of).collect()
     }
@@ -54,16 +32,10 @@ impl Lab {
     #[must_use]
     pub fn snapshot_at_lesson_step(&self, step: usize) -> Self {
         let mut lab = self.clone();
-        let Shared {
-            now,
-            script: Some(script),
-            ops,
-            journal,
-            ..
-        } = &mut lab.shared
-        else {
+        let Some(script) = lab.lesson.as_mut().filter(|lesson| !lesson.is_suspended) else {
             return lab;
         };
+        let Shared { now, ops, journal, .. } = &mut lab.cluster.shared;
 
         let asks = script.question_at_step(step).is_some();
         // If the text was skipped, the next actions have already started. They could reveal the answer.
@@ -84,6 +56,7 @@ impl Lab {
             StepProgress::Reading(*now)
         };
         ops.retain(|_, op| !was_passed || op.since < *now);
+        lab.update_lesson_policy();
         lab
     }
 
@@ -91,7 +64,7 @@ impl Lab {
     #[must_use]
     pub fn snapshot_at_moment(&self, moment: &TextMoment) -> Self {
         // A later revision may have renumbered the step, and texts that nobody read can share their time.
-        let moments = self.shared.script.iter().flat_map(|script| &script.text_moments);
+        let moments = self.script().into_iter().flat_map(|script| &script.text_moments);
         let of_same_time = moments.filter(|own| own.since == moment.since);
         let own = of_same_time.max_by_key(|own| own.step == moment.step);
         own.map_or_else(|| self.clone(), |own| self.snapshot_at_lesson_step(own.step))
@@ -101,20 +74,20 @@ impl Lab {
     /// So it has the latest words, and hides whatever the current task or question hides.
     #[must_use]
     pub fn with_earlier_screen(&self, mut earlier: Self) -> Self {
-        let Some(mut script) = self.shared.script.clone() else {
+        let Some(mut script) = self.script().cloned() else {
             return self.clone();
         };
 
         // Since then, a rebuild may have run the statements again, and a revision may have renumbered their steps.
         let step = script.steps_behind_shown_text().start;
-        let statements = earlier.shared.script.as_ref().map(Script::statements_before_shown_text);
+        let statements = earlier.script().map(Script::statements_before_shown_text);
         script.statements = statements.unwrap_or_default().to_vec();
         for statement in &mut script.statements {
             statement.step = step;
         }
 
         script.has_earlier_screen = true;
-        earlier.shared.script = Some(script);
+        earlier.set_lesson(Some(script));
         earlier
     }
 
@@ -132,9 +105,8 @@ impl Lab {
             statements,
             sql_results,
             sql,
-            script,
             ..
-        } = &mut lab.shared;
+        } = &mut lab.cluster.shared;
 
         let shows_secret = |result: &SqlResult| {
             let error = result.error.iter().map(|(_, text)| text);
@@ -157,7 +129,7 @@ impl Lab {
         sql_results.retain(|_, result| !shows_secret(result));
         sql.take_if(|(_, result)| shows_secret(result));
 
-        if let Some(script) = script {
+        if let Some(script) = lab.lesson.as_mut().filter(|lesson| !lesson.is_suspended) {
             script.transcript.clear();
             script
                 .statements
@@ -174,20 +146,5 @@ impl Lab {
             }
         }
         lab
-    }
-}
-
-impl<'a> Model<'a> {
-    /// Entry `n`, or the nearest one that may be seen: a lesson's task or question may hide what was done for it.
-    pub fn visible_journal_entry(self, n: usize) -> Option<(usize, &'a JournalEntry)> {
-        let Some(script) = &self.shared.script else {
-            return self.shared.journal.nearest_kept_entry(n);
-        };
-        let hidden = script.hidden_journal_entries();
-        let (n, _) = self.shared.journal.nearest_kept_entry(n)?;
-        self.shared
-            .journal
-            .nearest_kept_entry(hidden.nearest_visible_entry(n))
-            .filter(|(n, _)| !hidden.contains(*n))
     }
 }

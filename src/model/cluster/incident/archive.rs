@@ -8,9 +8,9 @@ use std::ops::Range;
 
 use crate::cluster::archive::segment::Segment;
 use crate::cluster::failover::lineage::HistoryEntry;
+use crate::cluster::incident::lanes::{Lane, LaneOwner, LaneSpan, LaneState, SpanDetail};
+use crate::cluster::incident::{Incident, IncidentLog};
 use crate::cluster::restore::Restore;
-use crate::diagnosis::incident::lanes::{Lane, LaneOwner, LaneSpan, LaneState, SpanDetail};
-use crate::diagnosis::incident::{Incident, IncidentLog};
 use crate::vocabulary::text::count_with_noun;
 use crate::{Model, NodeName, Stamp};
 

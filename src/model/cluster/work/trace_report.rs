@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::work::trace::{CommitTrace, TraceClock, TraceEvent, TraceOutcome};
+use crate::cluster::work::trace_wording;
 use crate::vocabulary::terms::CommitLevel;
 use crate::{NodeName, Stamp};
 
@@ -34,36 +35,36 @@ pub struct EventReport {
     pub description: String,
 }
 
-impl CommitTrace {
-    /// Its state by `now`.
-    pub fn report(&self, now: Stamp) -> TraceReport {
-        let outcome = match self.outcome {
+impl TraceReport {
+    /// The state of a traced commit by `now`.
+    pub fn of(trace: &CommitTrace, now: Stamp) -> Self {
+        let outcome = match trace.outcome {
             TraceOutcome::Waiting => "waiting",
             TraceOutcome::Acknowledged => "acknowledged",
             TraceOutcome::Cancelled => "cancelled",
             TraceOutcome::Unknown(_) => "unknown",
         };
 
-        let waits_for = match self.missing_replies() {
+        let waits_for = match trace.missing_replies() {
             Some((_, names)) => names.into_iter().cloned().collect(),
             None => Vec::new(),
         };
         let described = |event: &TraceEvent| EventReport {
             event: event.clone(),
-            description: self.describe_event(event),
+            description: trace_wording::describe_event(trace, event),
         };
 
-        TraceReport {
-            primary: self.plan.primary.clone(),
-            synchronous_standby_names: self.at_commit.rule.clone(),
-            synchronous_commit: self.plan.level,
-            clock: self.clock,
-            commit_lsn: self.commit_lsn.map(|lsn| lsn.to_string()),
+        Self {
+            primary: trace.plan.primary.clone(),
+            synchronous_standby_names: trace.at_commit.rule.clone(),
+            synchronous_commit: trace.plan.level,
+            clock: trace.clock,
+            commit_lsn: trace.commit_lsn.map(|lsn| lsn.to_string()),
             outcome: outcome.to_owned(),
-            wait_us: self.wait_us(now),
-            released_by: self.releasing_reply().and_then(TraceEvent::standby).cloned(),
+            wait_us: trace.wait_us(now),
+            released_by: trace.releasing_reply().and_then(TraceEvent::standby).cloned(),
             waits_for,
-            events: self.events.iter().map(described).collect(),
+            events: trace.events.iter().map(described).collect(),
         }
     }
 }

@@ -1,11 +1,11 @@
 //! The lanes that only a sandbox's timeline has: the readers, the servers that receive nothing, and the rows that the
 //! primaries share. Their changes begin no incident.
 
+use crate::cluster::incident::IncidentLog;
+use crate::cluster::incident::lanes::{Lane, LaneOwner, LaneState};
 use crate::cluster::primaries::conflict_row::ConflictRow;
 use crate::cluster::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
 use crate::cluster::work::stale_share::StaleShare;
-use crate::diagnosis::incident::IncidentLog;
-use crate::diagnosis::incident::lanes::{Lane, LaneOwner, LaneState};
 use crate::{Model, NodeName};
 
 impl IncidentLog {

@@ -4,9 +4,9 @@
 use std::ops::Range;
 
 use crate::cluster::failover::lineage::RejoinedBy;
-use crate::diagnosis::incident::archive::{self, ArchiveLanes};
-use crate::diagnosis::incident::lanes::{Lane, LaneOwner, LaneSpan, LaneState, SpanDetail};
-use crate::diagnosis::incident::{Incident, IncidentLog, LossPeriod};
+use crate::cluster::incident::archive::{self, ArchiveLanes};
+use crate::cluster::incident::lanes::{Lane, LaneOwner, LaneSpan, LaneState, SpanDetail};
+use crate::cluster::incident::{Incident, IncidentLog, LossPeriod};
 use crate::vocabulary::durations::format_micros;
 use crate::vocabulary::text::{count_with_noun, singular_or_plural};
 use crate::vocabulary::time_axis::TimeAxis;

@@ -4,9 +4,6 @@
 //! `lanes` has the states of nodes and clients, `acks` the time of each acknowledgement, `archive` the lanes of the WAL
 //! archive, `sandbox_lanes` those of readers and subscriptions, and `diagram` puts an incident on an axis.
 
-use acks::{AckLog, AckPeriod};
-use lanes::{Lane, LaneOwner, LaneState, SpanDetail};
-use recovery_points::RecoveryPoint;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::failover::handover::Handover;
@@ -14,6 +11,9 @@ use crate::cluster::work::ledger::{Ack, IdRange, WriteIds, ids_difference, ids_i
 use crate::cluster::work::verdict::Verification;
 use crate::vocabulary::durations::format_micros;
 use crate::{LabStage, Model, ModelMut, NodeName, Stamp};
+use acks::{AckLog, AckPeriod};
+use lanes::{Lane, LaneOwner, LaneState, SpanDetail};
+use recovery_points::RecoveryPoint;
 
 pub mod acks;
 pub mod archive;
