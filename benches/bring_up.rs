@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use futures_util::future::join_all;
-use replab_model::cluster::nodes::topology::Topology;
+use replab_data::nodes::topology::Topology;
 use replab_pg::TemplateKey;
 use replab_runtime::docker::{DockerRuntime, Engine, Image};
 use replab_runtime::process::{ProcessRuntime, Programs, clean};

@@ -8,10 +8,12 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use replab::app::session::{LabSession, TICK};
-use replab_model::cluster::command::{Command, CommandOrigin, Rate};
-use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::{LabModel, LabStage};
+use replab_cluster::LabStage;
+use replab_cluster::command::{Command, CommandOrigin};
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::{Rate, WriterPlan};
+use replab_lab::LabModel;
+use replab_lab::messages::{LabConfig, Msg};
 use replab_pg::TemplateKey;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE};
 use replab_runtime::docker::DockerRuntime;

@@ -5,8 +5,9 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use replab::app::session::LabSession;
-use replab_model::lessons::script::Script;
-use replab_model::{LabModel, LabStage};
+use replab_cluster::LabStage;
+use replab_lab::LabModel;
+use replab_lesson::script::Script;
 use replab_runtime::process::Programs;
 use replab_scenario::Edition;
 

@@ -13,10 +13,13 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use replab::app::session::{LabSession, TICK};
-use replab_model::cluster::command::{Command, CommandOrigin, LabCommand, Rate, WorkloadCommand};
-use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::{LabModel, LabStage, NodeName};
+use replab_cluster::LabStage;
+use replab_cluster::command::{Command, CommandOrigin, LabCommand, WorkloadCommand};
+use replab_data::NodeName;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::{Rate, WriterPlan};
+use replab_lab::LabModel;
+use replab_lab::messages::{LabConfig, Msg};
 use replab_pg::TemplateKey;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE, INSERT};
 use replab_runtime::process::{ProcessRuntime, Programs};

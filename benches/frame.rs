@@ -10,10 +10,11 @@ use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::buffer::{Buffer, Cell};
 use ratatui::text::Text;
-use replab_model::cluster::messages::Msg;
-use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::cluster::work::ledger::{Ack, IdRange};
-use replab_model::{Lab, LabModel, Lsn, Stamp, update};
+use replab_data::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_data::work::write_ids::{Ack, IdRange};
+use replab_data::{Lsn, Stamp};
+use replab_lab::messages::Msg;
+use replab_lab::{Lab, LabModel, update};
 use replab_ui::{ColourMode, Panel, Shade, View};
 
 use crate::common::{Bench, Goal, Run, Spread, ms};

@@ -7,9 +7,10 @@ use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use replab_model::Stamp;
-use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::HandIn;
+use replab_data::Stamp;
+use replab_lab::messages::Msg;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::HandIn;
 use replab_scenario::{StudentCopy, parse};
 
 use crate::common::long::LoopedRecording;

@@ -5,11 +5,11 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use replab::app::session::LabSession;
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::{LabModel, LabStage, Node};
+use replab_cluster::replication::status::LinkStatus;
+use replab_cluster::{LabStage, Node};
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::{Rate, WriterPlan};
+use replab_lab::LabModel;
 use replab_pg::TemplateKey;
 use replab_runtime::docker::{self, DockerRuntime, Engine, ImageChoice};
 use replab_runtime::owner;

@@ -5,7 +5,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use replab_model::cluster::messages::Event;
+use replab_data::event::Event;
 use replab_workload::{
     ReadPlan, ReaderPool, WriterConfig, Writers, spawn_read_metrics_forwarder, spawn_write_event_forwarder,
 };

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use replab_data::NodeName;
+use replab_data::nodes::topology::Topology;
+use replab_data::terms::Stream;
+use replab_data::work::write_ids::Ack;
 use replab_drive::{Context, Endpoint, RoleHolders};
-use replab_model::NodeName;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::work::ledger::Ack;
-use replab_model::vocabulary::terms::Stream;
 use replab_pg::TemplateKey;
 use replab_pg::conf::{self, PASSFILE, Upstream};
 use replab_relay::DialTarget;

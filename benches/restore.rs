@@ -9,11 +9,10 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use replab::app::session::LabSession;
-use replab_model::LabStage;
-use replab_model::cluster::archive::ArchiveMode;
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
+use replab_cluster::LabStage;
+use replab_data::archive::ArchiveMode;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::{Rate, WriterPlan};
 use replab_pg::sql::{CONTROL_ROLE, DATABASE};
 use replab_runtime::process::Programs;
 use tokio_postgres::{Client, NoTls};

@@ -10,7 +10,8 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
 use replab::app::recorder::{Recorder, RecordingTarget};
-use replab_model::{Lab, Stamp};
+use replab_data::Stamp;
+use replab_lab::Lab;
 use replab_recording::{FORMAT, Header, RecordingPlayer};
 
 use crate::common::long::LoopedRecording;

@@ -10,9 +10,11 @@ use std::time::Instant;
 
 use pty_process::blocking::Command;
 use replab::app::text_screens::TextScreens;
-use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::Script;
-use replab_model::{Lab, Stamp, update};
+use replab_data::Stamp;
+use replab_lab::messages::Msg;
+use replab_lab::{Lab, update};
+use replab_lesson::playback::Playback;
+use replab_lesson::script::Script;
 use replab_ui::{ColourMode, Shade, View};
 
 use crate::common::terminal::{FRAME_MS, SIZE, Terminal, think};

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use replab::app::session::LabSession;
-use replab_model::cluster::failover::wal_counts::{WalRange, WalRequest};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::{LabModel, LabStage, Lsn};
+use replab_cluster::LabStage;
+use replab_data::Lsn;
+use replab_data::failover::wal_reading::{WalRange, WalRequest};
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::LabModel;
 use replab_pg::TemplateKey;
 use replab_runtime::docker::DockerRuntime;
 use replab_runtime::process::Programs;

@@ -7,10 +7,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use replab_model::cluster::messages::Event;
-use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan as Wanted};
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::{Stamp, update};
+use replab_data::Stamp;
+use replab_data::event::Event;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan as Wanted;
+use replab_lab::messages::{LabConfig, Msg};
+use replab_lab::update;
 use replab_workload::{WriterConfig, Writers, spawn_write_event_forwarder};
 use tokio::sync::{mpsc, watch};
 
@@ -157,9 +159,9 @@ async fn ours(lab: &Lab, p: &TestServer, clients: u32, level: &str, first_client
 }
 
 /// Processes messages as the lab does and publishes the number of acknowledged writes.
-async fn update_ledger(mut inbox: mpsc::Receiver<Event>, acked_tx: watch::Sender<u64>) -> replab_model::Lab {
+async fn update_ledger(mut inbox: mpsc::Receiver<Event>, acked_tx: watch::Sender<u64>) -> replab_lab::Lab {
     let began = Instant::now();
-    let mut model = replab_model::Lab::default();
+    let mut model = replab_lab::Lab::default();
     let opening = LabConfig {
         readers: None,
         disk_floor: 0,

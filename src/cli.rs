@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
-use replab_model::cluster::nodes::topology::MAX_STANDBYS;
-use replab_model::cluster::replication::sync_rule::SyncRule;
+use replab_data::nodes::topology::MAX_STANDBYS;
+use replab_data::sync_rule::SyncRule;
+use values::{parse_duration, parse_report_path};
 
 mod chaos;
 mod clean;
@@ -35,7 +36,6 @@ pub use homework::{GradeArgs, GradesFormat, HandInArgs, StudentCopyArgs, parse_s
 pub use shell::ShellArgs;
 pub use testdb::TestdbArgs;
 pub use up::UpArgs;
-use values::{parse_duration, parse_report_path};
 
 /// A replication lab in a terminal: start, break and repair real PostgreSQL.
 #[derive(Debug, Parser)]

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use replab_data::OpId;
+use replab_data::action::Action;
+use replab_data::event::Event;
+use replab_data::nodes::topology::Topology;
 use replab_drive::Context;
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::messages::Event;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::vocabulary::ids::OpId;
 use replab_pg::TemplateKey;
 use replab_runtime::{AnyRuntime, owner};
 use tokio::sync::mpsc;

@@ -1,9 +1,9 @@
 //! A long recording synthesised by looping the middle of a short one, advancing the clock, write sequence numbers and
 //! WAL positions.
 
-use replab_model::Stamp;
-use replab_model::cluster::messages::Msg;
-use replab_model::cluster::nodes::sample::{NodeObservation, Observation};
+use replab_data::Stamp;
+use replab_data::nodes::sample::{NodeObservation, Observation};
+use replab_lab::messages::Msg;
 use serde_json::Value;
 
 use super::Run;

@@ -4,10 +4,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use replab::app::session::LabSession;
-use replab_model::cluster::command::{Command, CommandOrigin};
-use replab_model::cluster::messages::{LabConfig, WriterPlan};
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::{LabModel, NodeName};
+use replab_cluster::command::{Command, CommandOrigin};
+use replab_data::NodeName;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::LabModel;
+use replab_lab::messages::LabConfig;
 use replab_pg::TemplateKey;
 use replab_runtime::process::{ProcessRuntime, Programs};
 use replab_runtime::{AnyRuntime, Dirs, owner};

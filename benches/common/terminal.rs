@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use pty_process::Size;
 use pty_process::blocking::{Command, Pty, open};
-use replab_model::lock_ignoring_poison;
+use replab_data::lock_ignoring_poison;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::Run;

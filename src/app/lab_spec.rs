@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use replab_model::cluster::messages::{LabConfig, WriterPlan};
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::work::dumps::DumpDirectory;
-use replab_model::cluster::work::readers::ReaderPlan;
-use replab_model::lessons::script::{ScreenWait, Script};
+use replab_cluster::work::dumps::DumpDirectory;
+use replab_cluster::work::readers::ReaderPlan;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::messages::LabConfig;
+use replab_lesson::script::{ScreenWait, Script};
 use replab_runtime::dumps;
 use replab_runtime::hash::{FNV_BASIS, fnv};
 use replab_scenario::{Edition, LoadError, SHIPPED, Scenario};
@@ -17,10 +18,9 @@ use crate::app::cmd::homework::AutomaticHandIns;
 use crate::app::cmd::{chaos, exam, testdb};
 use crate::app::headless::RunMode;
 use crate::app::lesson_file::LessonFile;
-use crate::app::paths;
-use crate::app::progress;
 use crate::app::recorder::RecordingTarget;
 use crate::app::setup::{RuntimeInfo, RuntimeNeeds};
+use crate::app::{paths, progress};
 use crate::cli::GlobalOptions;
 
 pub(super) struct LabSpec {

@@ -4,9 +4,9 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::script::Script;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
+use replab_lesson::script::Script;
 use replab_scenario::{Edition, LoadError, Severity};
 use tokio::sync::mpsc;
 

@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{LazyLock, Mutex};
 
 use color_eyre::config::{HookBuilder, Theme};
-use replab_model::lock_ignoring_poison;
+use replab_data::lock_ignoring_poison;
 use tokio_util::sync::CancellationToken;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt as _;

@@ -1,7 +1,8 @@
 //! Navigation in a recording: seeking, and playback at a chosen speed.
 
 use ratatui::buffer::Buffer;
-use replab_model::{Lab, Stamp};
+use replab_data::Stamp;
+use replab_lab::Lab;
 use replab_recording::keyframes::RecordingSource;
 use replab_recording::{RecordingIndex, RecordingPlayer};
 use replab_ui::input::keys::Seek;

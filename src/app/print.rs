@@ -6,9 +6,9 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use color_eyre::eyre::Result;
-use replab_model::cluster::journal::{Actor, JournalEntry};
-use replab_model::lock_ignoring_poison;
-use replab_model::vocabulary::text::{escape_keeping_newlines, without_os_error_code};
+use replab_cluster::journal::{Actor, JournalEntry};
+use replab_data::lock_ignoring_poison;
+use replab_data::text::{escape_keeping_newlines, without_os_error_code};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 use tokio::time::sleep;

@@ -6,9 +6,10 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use replab_data::escape_control_chars;
+use replab_data::text::count_with_noun;
 use replab_homework::SavedAttempt;
-use replab_model::lessons::script::{Bookmark, Script, StepKind};
-use replab_model::vocabulary::text::{count_with_noun, escape_control_chars};
+use replab_lesson::script::{Bookmark, Script, StepKind};
 use replab_runtime::hash::{FNV_BASIS, fnv};
 use replab_scenario::course::{BUILT_IN, Course, CourseLesson};
 use serde::{Deserialize, Serialize};
@@ -352,7 +353,7 @@ fn counts_as_completed(script: &Script, course: &Course) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use replab_model::lessons::script::{HandIn, Step, StepResult};
+    use replab_lesson::script::{HandIn, Step, StepResult};
 
     use super::*;
 

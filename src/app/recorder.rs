@@ -7,8 +7,9 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as
 use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{Result, WrapErr};
-use replab_model::cluster::messages::{LabConfig, Msg};
-use replab_model::{Applied, Lab, Stamp, apply};
+use replab_data::Stamp;
+use replab_lab::messages::{LabConfig, Msg};
+use replab_lab::{Applied, Lab, apply};
 use replab_recording::{ChainLink, FORMAT, Header, Home, RecordingChunk, RecordingIndex, encode_header, read_header};
 use replab_scenario::regular_file;
 

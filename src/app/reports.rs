@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use color_eyre::eyre::{Result, WrapErr};
-use replab_model::Lab;
+use replab_lab::Lab;
 use replab_recording::RecordingIndex;
 use replab_report::{Report, ReportFormat, html};
 

@@ -2,8 +2,8 @@
 
 use clap::{Args as _, Command, FromArgMatches as _};
 use color_eyre::eyre::Result;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::condition::Condition;
+use replab_data::nodes::topology::Topology;
+use replab_lesson::condition::Condition;
 use replab_ui::View;
 use replab_ui::start_menu::{MenuEntry, MenuTarget};
 use replab_ui::suggestions::{Suggestion, Suggestions};

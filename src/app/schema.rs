@@ -8,7 +8,7 @@ use std::io::BufRead as _;
 use std::path::{Path, PathBuf};
 
 use input::Content;
-use replab_model::NodeName;
+use replab_data::NodeName;
 use replab_pg::sql::DATABASE;
 use replab_pg::sql::application::{self, LOAD_OPTIONS, REQUIRE_NO_TRANSACTION};
 use replab_runtime::{ShellInput, ShellOutput};

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 
 use audience::Audience;
 use broadcast::Broadcast;
-pub(super) use pair::JoinedClass;
 use pair::PairReporter;
-use replab_model::cluster::command::Command;
-use replab_model::lessons::script::{Revision, Script};
-use replab_model::{Lab, escape_control_chars, lock_ignoring_poison};
+use replab_cluster::command::Command;
+use replab_data::{escape_control_chars, lock_ignoring_poison};
+use replab_lab::Lab;
+use replab_lesson::script::{Revision, Script};
 use replab_pg::secret::Secret;
 use replab_recording::keyframes::Mark;
 use replab_scenario::course::Course;
@@ -21,6 +21,7 @@ use server::ShareServer;
 
 use crate::app::text_screens::TextScreens;
 use crate::cli::GlobalOptions;
+pub(super) use pair::JoinedClass;
 
 mod audience;
 mod broadcast;

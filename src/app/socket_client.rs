@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, WrapErr, bail};
-use replab_model::escape_control_chars;
+use replab_data::escape_control_chars;
 use replab_runtime::{ShellInput, ShellOutput};
 use replab_ui::class::notes::Notes;
 use rustix::process::{Pid, test_kill_process};

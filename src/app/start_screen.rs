@@ -1,16 +1,15 @@
 //! The start screen's loop: shows the menu, and opens what the user chooses.
 
 use color_eyre::eyre::Result;
-use replab_model::cluster::journal::Tone;
+use replab_data::tone::Tone;
 use replab_ui::start_menu::MenuTarget;
 
 use self::recordings::Substitute;
 use super::cmd::{clean, replay};
 use super::headless::RunMode;
 use super::lab_spec::LabSpec;
-use super::sandboxes;
 use super::share::Classroom;
-use super::{LabOutcome, NextScreen, open_labs_in_sequence, setup, signals, terminal};
+use super::{LabOutcome, NextScreen, open_labs_in_sequence, sandboxes, setup, signals, terminal};
 use crate::cli::{CleanArgs, EarlyExit, GlobalOptions, exit};
 
 mod docker_choice;

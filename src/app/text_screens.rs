@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use replab_model::{Lab, Stamp};
+use replab_data::Stamp;
+use replab_lab::Lab;
 
 #[derive(Debug, Default)]
 pub struct TextScreens {

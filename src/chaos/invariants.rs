@@ -7,8 +7,9 @@
 //! - No node has a row that no client tried to write.
 //! - All nodes have the same rows: "streaming" alone proves nothing.
 
-use replab_model::cluster::work::verdict::Verdict;
-use replab_model::{LabModel, Stamp};
+use replab_cluster::work::verdict::Verdict;
+use replab_data::Stamp;
+use replab_lab::LabModel;
 
 /// The violations found by the verification requested at `since`; empty if there are none.
 pub fn violations(model: LabModel, since: Stamp) -> Vec<String> {
@@ -63,8 +64,8 @@ pub fn violations(model: LabModel, since: Stamp) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use replab_model::Lab;
-    use replab_model::cluster::work::verdict::{NodeTally, Verification};
+    use replab_cluster::work::verdict::{NodeTally, Verification};
+    use replab_lab::Lab;
 
     use super::*;
 

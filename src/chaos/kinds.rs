@@ -1,8 +1,8 @@
 //! The kinds of faults, and the lab commands of each. `check_admission` decides whether the lab accepts a command when
 //! it is due.
 
-use replab_model::NodeName;
-use replab_model::vocabulary::rng::SeededRng;
+use replab_data::NodeName;
+use replab_data::rng::SeededRng;
 
 use super::{ChaosAction, NodeRoles, parse_generated_command};
 

@@ -14,12 +14,13 @@ pub mod scenario;
 mod steps;
 
 use kinds::ChaosFaultKind;
-use replab_model::cluster::command::Command;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::replication::sync_rule::SyncRule;
-use replab_model::vocabulary::rng::SeededRng;
-use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::{LabModel, NodeName};
+use replab_cluster::command::Command;
+use replab_data::NodeName;
+use replab_data::nodes::topology::Topology;
+use replab_data::rng::SeededRng;
+use replab_data::sync_rule::SyncRule;
+use replab_data::terms::CommitLevel;
+use replab_lab::LabModel;
 
 /// Commits at these levels wait for standbys, so they can violate a durability guarantee. They are chosen twice as
 /// often as the others.
@@ -224,7 +225,7 @@ mod tests {
             let rule = round.rule;
             prop_assert!(rule.names().iter().all(|n| roles.standbys.iter().any(|s| s.as_str() == n)), "{}", rule);
             prop_assert!(rule.required_confirmations() as usize <= rule.names().len());
-            prop_assert_eq!(format!("sync {rule}").parse::<Command>(), Ok(replab_model::cluster::command::RuleCommand::Sync(rule).into()));
+            prop_assert_eq!(format!("sync {rule}").parse::<Command>(), Ok(replab_cluster::command::RuleCommand::Sync(rule).into()));
         }
 
         /// Faults follow roles, not names: after an election the same faults hit the node that now has the role.

@@ -1,11 +1,10 @@
 //! Chaos under Patroni: seeded rounds of faults, written as the steps of a scenario. Patroni alone must repair the
 //! cluster once the faults are healed, and keep what its synchronous mode promises.
 
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::patroni::PatroniPlan;
-use replab_model::vocabulary::rng::SeededRng;
+use replab_data::nodes::topology::Topology;
+use replab_data::patroni::PatroniPlan;
+use replab_data::rng::SeededRng;
+use replab_data::work::writer::{Rate, WriterPlan};
 use replab_scenario::draft::{Draft, DraftStep};
 
 use crate::steps::{command_step, may_fail_step};

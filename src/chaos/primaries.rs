@@ -3,12 +3,12 @@
 //! copies different: the lab must find those rows and make both servers converge. Which writes conflict depends on the
 //! cluster.
 
-use replab_model::cluster::command::{Command, Rate};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::primaries::row_changes::WriteMix;
-use replab_model::cluster::primaries::shared_rows::ConflictPolicy;
-use replab_model::vocabulary::rng::SeededRng;
+use replab_cluster::command::Command;
+use replab_data::nodes::topology::Topology;
+use replab_data::primaries::row_changes::WriteMix;
+use replab_data::primaries::shared_rows::ConflictPolicy;
+use replab_data::rng::SeededRng;
+use replab_data::work::writer::{Rate, WriterPlan};
 use replab_scenario::draft::{Draft, DraftStep};
 
 use crate::steps::{command_step, may_fail_step, must_succeed_step};

@@ -1,10 +1,12 @@
 //! Repairs a lab after a round: picks the next command from the model, until every standby is streaming again.
 
-use replab_model::cluster::command::{Command, HandoverCommand, MemberCommand, PrimaryEffect, ProcessEffect};
-use replab_model::cluster::nodes::sample::Role;
-use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::vocabulary::terms::Stream;
-use replab_model::{Fault, LabModel, LabStage, Node, NodeName, Op, Stamp};
+use replab_cluster::command::{Command, HandoverCommand, MemberCommand, PrimaryEffect, ProcessEffect};
+use replab_cluster::replication::status::LinkStatus;
+use replab_cluster::{Fault, LabStage, Node, Op};
+use replab_data::nodes::sample::Role;
+use replab_data::terms::Stream;
+use replab_data::{NodeName, Stamp};
+use replab_lab::LabModel;
 
 /// A standby that isn't streaming this long after the last command won't recover on its own and must rejoin.
 pub const STUCK_MS: u64 = 2_500;

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::cluster::command::Command;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::{NodePlan, Topology};
+use replab_cluster::command::Command;
+use replab_data::nodes::topology::{NodePlan, Topology};
+use replab_data::work::writer::WriterPlan;
 use replab_scenario::draft::{Draft, DraftStep};
 
 use crate::NodeRoles;
@@ -160,8 +160,8 @@ impl NodeRoles {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use replab_model::NodeName;
-    use replab_model::lessons::script::StepKind;
+    use replab_data::NodeName;
+    use replab_lesson::script::StepKind;
 
     use super::*;
     use crate::Chaos;

@@ -1,6 +1,6 @@
 //! The steps with commands in the scenarios that chaos generates.
 
-use replab_model::cluster::command::Command;
+use replab_cluster::command::Command;
 use replab_scenario::draft::DraftStep;
 
 use crate::parse_generated_command;

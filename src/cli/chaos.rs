@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use replab_chaos::kinds::ChaosFaultKind;
-use replab_model::cluster::nodes::topology::MAX_STANDBYS;
+use replab_data::nodes::topology::MAX_STANDBYS;
 
 use super::output_format::OutputFormat;
 use super::values::{fault_kind_parser, parse_duration, parse_report_path, parse_writable_path};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{ArgAction, Args};
-use replab_model::cluster::work::exam::{TRIALS, Trial};
+use replab_data::work::exam::{TRIALS, Trial};
 
 use super::values::{parse_duration, parse_report_path};
 

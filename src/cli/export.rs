@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use replab_model::Stamp;
+use replab_data::Stamp;
 
 use super::values::{parse_columns_and_rows, parse_recording_position};
 

@@ -4,7 +4,7 @@
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _};
-use replab_model::cluster::command::all_command_specs;
+use replab_cluster::command::all_command_specs;
 use replab_scenario::course::has_toml_extension;
 
 use crate::cli::Cli;

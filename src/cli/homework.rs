@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgAction, Args};
+use replab_data::text::is_terminal_control_char;
 use replab_homework::is_placeholder_name;
-use replab_model::vocabulary::text::is_terminal_control_char;
 use replab_scenario::course::AttemptRule;
 
 use super::output_format::OutputFormat;

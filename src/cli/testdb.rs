@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use replab_model::cluster::nodes::topology::MAX_STANDBYS;
+use replab_data::nodes::topology::MAX_STANDBYS;
 
 /// The cluster of a test run, and its command.
 #[derive(Args, Clone, Debug)]

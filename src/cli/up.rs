@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use replab_model::cluster::nodes::topology::MAX_STANDBYS;
+use replab_data::nodes::topology::MAX_STANDBYS;
 
 use super::values::{parse_etcd_members, parse_report_path};
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use clap::builder::{PathBufValueParser, PossibleValue, PossibleValuesParser, TypedValueParser};
 use replab_chaos::kinds::{ChaosFaultKind, KINDS};
-use replab_model::Stamp;
-use replab_model::cluster::patroni::PatroniPlan;
-use replab_model::vocabulary::durations::{parse_lab_time, parse_micros};
-use replab_model::vocabulary::text::is_setting_name;
+use replab_data::Stamp;
+use replab_data::durations::{parse_lab_time, parse_micros};
+use replab_data::patroni::PatroniPlan;
+use replab_data::text::is_setting_name;
 use rustix::fs::{Access, access};
 
 use super::output_file::{self, FileKind};
@@ -89,7 +89,7 @@ pub(super) fn fault_kind_parser() -> impl TypedValueParser<Value = &'static Chao
 }
 
 pub(super) fn parse_byte_size(text: &str) -> Result<u64, String> {
-    replab_model::lessons::condition::parse_size_bytes(text).map_err(|e| format!("{e}, for example 2GB, or 0"))
+    replab_lesson::condition::parse_size_bytes(text).map_err(|e| format!("{e}, for example 2GB, or 0"))
 }
 
 /// The number of etcd members.

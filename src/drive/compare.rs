@@ -13,11 +13,11 @@ mod wal;
 use std::time::Duration;
 
 use load::{BenchClient, BenchStatement};
-use replab_model::cluster::messages::{Milestone, OpOutput};
-use replab_model::cluster::work::comparison::{
+use replab_data::outcome::{Milestone, OpOutput};
+use replab_data::work::comparison::{
     BenchTarget, ComparisonCase, ComparisonColumn, ComparisonSubject, ComparisonTable,
 };
-use replab_model::{NodeName, lock_ignoring_poison};
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_pg::console::{Privileges, QueryLimits};
 use replab_pg::polling::Polling;
 use replab_pg::sql::compare;

@@ -1,18 +1,16 @@
 //! State shared by all actions of a lab.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures_util::future::join_all;
-use replab_model::cluster::messages::Event;
-use replab_model::cluster::nodes::sample::{NodeObservation, Observation, Sample};
-use replab_model::cluster::work::comparison::{BenchTarget, ComparisonSubject};
-use replab_model::vocabulary::error_report::ErrorReport;
-use replab_model::vocabulary::passwords;
-use replab_model::vocabulary::text::summarize_output;
-use replab_model::{NodeName, OpId, Stamp, lock_ignoring_poison};
+use replab_data::error_report::ErrorReport;
+use replab_data::event::Event;
+use replab_data::nodes::sample::{NodeObservation, Observation, Sample};
+use replab_data::text::summarize_output;
+use replab_data::work::comparison::{BenchTarget, ComparisonSubject};
+use replab_data::{NodeName, OpId, Stamp, lock_ignoring_poison, passwords};
 use replab_observe::addresses::AddressBook;
 use replab_observe::idle::IdleMode;
 use replab_observe::inspect::Controls;

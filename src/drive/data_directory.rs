@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join4;
-use replab_model::NodeName;
-use replab_model::cluster::messages::Event;
-use replab_model::cluster::nodes::data_directory::DataDirectory;
-use replab_model::cluster::nodes::sample::{NodeObservation, Observation};
+use replab_data::NodeName;
+use replab_data::event::Event;
+use replab_data::nodes::sample::{DataDirectory, NodeObservation, Observation};
 use replab_pg::control::parse_backup_label;
 use replab_runtime::NodePath;
 

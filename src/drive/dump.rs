@@ -6,9 +6,9 @@
 use std::io::Write as _;
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::messages::Milestone;
-use replab_model::cluster::work::dumps::{DumpFile, DumpRequest, ServerDump};
+use replab_data::NodeName;
+use replab_data::outcome::Milestone;
+use replab_data::work::dumps::{DumpFile, DumpRequest, ServerDump};
 use replab_pg::programs;
 use replab_runtime::dumps::DumpWriter;
 use replab_runtime::{ShellOutput, ShellSpec};
@@ -114,7 +114,7 @@ async fn copy_output(lab: &Context, node: &NodeName, script: String, mut writer:
 fn first_error(lab: &Context, errors: &[u8]) -> String {
     let text = String::from_utf8_lossy(errors);
     let line = text.lines().next().unwrap_or("pg_dumpall has failed");
-    replab_model::escape_control_chars(&lab.without_secrets(line))
+    replab_data::escape_control_chars(&lab.without_secrets(line))
 }
 
 async fn open(lab: &Context, request: &DumpRequest) -> Result<DumpWriter> {

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::messages::Event;
-use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::lessons::script::{GoalQuery, QueryRun};
+use replab_data::NodeName;
+use replab_data::event::Event;
+use replab_data::goal_query::{GoalQuery, QueryRun};
+use replab_data::nodes::sql_result::SqlResult;
 use replab_pg::console::{Privileges, QueryLimits};
 use replab_pg::sql;
 use tokio::time::timeout;

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use replab_model::cluster::command::PowerAction;
-use replab_model::{NodeName, lock_ignoring_poison};
+use replab_data::action::PowerAction;
+use replab_data::{NodeName, lock_ignoring_poison};
 use tokio::time::Instant;
 
 use crate::node::STOP_TIMEOUT;

@@ -9,11 +9,11 @@ pub(crate) mod promotion;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use replab_model::NodeName;
-use replab_model::cluster::command::PowerAction;
-use replab_model::cluster::messages::{HandoverResult, Milestone, OpOutput};
-use replab_model::cluster::nodes::sample::Sample;
-use replab_model::cluster::replication::sync_rule::SyncRule;
+use replab_data::NodeName;
+use replab_data::action::PowerAction;
+use replab_data::nodes::sample::Sample;
+use replab_data::outcome::{HandoverResult, Milestone, OpOutput};
+use replab_data::sync_rule::SyncRule;
 use replab_pg::conf::Upstream;
 use replab_pg::control::Control;
 use replab_pg::programs;

@@ -1,7 +1,7 @@
 //! Executes actions: each [`Action`] becomes calls of the runtime, the relays and the servers, and ends in one
 //! [`Event::Done`].
 //!
-//! Each family in `model/commands` has a module of the same name here.
+//! Each family in `control/commands` has a module of the same name here.
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
@@ -9,10 +9,15 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use replab_model::OpId;
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::messages::{Event, OpOutcome, OpOutput};
-use replab_model::vocabulary::error_report::ErrorReport;
+use context::NodeHandle;
+use member::rejoin::{self, Rejoin};
+use operation::Operation;
+use replab_data::OpId;
+use replab_data::action::Action;
+use replab_data::error_report::ErrorReport;
+use replab_data::event::Event;
+use replab_data::outcome::{OpOutcome, OpOutput};
+use subscriptions::ddl::Ddl;
 use tokio::time::sleep;
 
 mod archive;
@@ -49,7 +54,6 @@ mod watch;
 mod workload;
 
 pub use archive::store::watch_store;
-use context::NodeHandle;
 pub use context::{Context, Failure};
 pub use goal_query::{answer_goal_query, check_config_files};
 pub use handover::probes::probe_nodes_periodically;
@@ -60,15 +64,12 @@ pub use link::endpoints::{Endpoint, RoleHolders};
 pub use link::firewall_check::watch_for_firewalls;
 pub use link::{refresh_relay_targets, spawn_traffic_reporter};
 pub use marked_write::spawn_search_for_write;
-use member::rejoin::{self, Rejoin};
-use operation::Operation;
 pub use repair_check::{run_experiment, save_baseline};
 pub use shared_rows::published::check_rows_in_background;
 pub use shell::activity::ShellActivity;
 pub use shell::locks::watch_locks;
 pub use shell::psql::{open_psql, psql_banner};
 pub use shell::{open_shell, shell_banner};
-use subscriptions::ddl::Ddl;
 pub use wal_count::{count_transactions_in_background, list_emptied_tables};
 pub use watch::spawn_watch;
 pub use workload::DRAIN_TIMEOUT;

@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use endpoints::Endpoints;
 use futures_util::future::join_all;
-pub(crate) use relay::{Link, LinkEnds, NetworkConditions};
-use replab_model::cluster::messages::{Event, OpOutput};
-use replab_model::cluster::network::links::{DirectionFaults, LinkEnd, LinkFaultKind, Links, Traffic};
-use replab_model::cluster::nodes::sample::Observation;
-use replab_model::{ExactStep, NodeName, lock_ignoring_poison};
+use replab_data::event::Event;
+use replab_data::network::links::{DirectionFaults, LinkEnd, LinkFaultKind, Links, Traffic};
+use replab_data::nodes::sample::Observation;
+use replab_data::outcome::OpOutput;
+use replab_data::{ExactStep, NodeName, lock_ignoring_poison};
 use replab_observe::{skipping_interval, tick_unless_stopped};
 use replab_pg::conf::{self, Upstream};
 use replab_pg::control::Control;
@@ -25,6 +25,7 @@ use replab_pg::sql;
 use replab_relay::{DialTarget, RelayFaults, RelaySite};
 
 use crate::{ActionResult, Context, Failure, Operation, Result};
+pub(crate) use relay::{Link, LinkEnds, NetworkConditions};
 
 const TRAFFIC_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use replab_model::cluster::messages::Event;
-use replab_model::{NodeName, WriteId};
+use replab_data::event::Event;
+use replab_data::{NodeName, WriteId};
 use replab_pg::sql;
 use replab_pg::watch::{WATCH_TIMEOUT, WatchSession};
 use tokio::task::JoinSet;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use replab_model::cluster::messages::OpOutput;
-use replab_model::{NodeName, lock_ignoring_poison};
+use replab_data::outcome::OpOutput;
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_pg::control::Control;
 use replab_pg::secret::Secret;
 use replab_pg::{archive, conf, programs, sql};

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::command::PowerAction;
-use replab_model::cluster::messages::OpOutput;
-use replab_model::cluster::nodes::sample::Sample;
-use replab_model::vocabulary::terms::Stream;
+use replab_data::NodeName;
+use replab_data::action::PowerAction;
+use replab_data::nodes::sample::Sample;
+use replab_data::outcome::OpOutput;
+use replab_data::terms::Stream;
 use replab_pg::conf::{self, Setting};
 use replab_pg::control::Control;
 use replab_pg::sql;

@@ -3,8 +3,9 @@
 use std::fmt::Display;
 use std::sync::{Arc, Mutex};
 
-use replab_model::cluster::messages::{Event, Milestone};
-use replab_model::{ExactStep, NodeName, OpId, lock_ignoring_poison};
+use replab_data::event::Event;
+use replab_data::outcome::Milestone;
+use replab_data::{ExactStep, NodeName, OpId, lock_ignoring_poison};
 use replab_pg::sql;
 use replab_runtime::{NodeFile, NodeJob, NodePath};
 use tokio::time::Instant;

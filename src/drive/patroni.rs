@@ -16,9 +16,9 @@
 //! # Observations and commands
 //!
 //! Roles still come from samples. The leader key, the REST APIs and Patroni's log are further observations (`observe`),
-//! from which `model/cluster/patroni/handovers.rs` measures failovers.
+//! from which `cluster/patroni/handovers.rs` measures failovers.
 //!
-//! `model/commands/patroni/managed.rs` replaces or refuses the usual commands that would conflict with Patroni. The
+//! `control/commands/patroni/managed.rs` replaces or refuses the usual commands that would conflict with Patroni. The
 //! command families are unaware of that module. `actions` executes the replacements and the Patroni commands.
 //!
 //! # Links
@@ -39,11 +39,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use replab_model::cluster::messages::Event;
-use replab_model::cluster::nodes::sample::Observation;
-use replab_model::cluster::patroni::observations::PatroniObservation;
-use replab_model::cluster::patroni::{EtcdKeys, PublishedAddress, Service};
-use replab_model::{NodeName, lock_ignoring_poison};
+use replab_data::event::Event;
+use replab_data::nodes::sample::Observation;
+use replab_data::patroni::{EtcdKeys, PatroniObservation, PublishedAddress, Service};
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_pg::patroni::{CONFIG_FILE, ETCD_USER};
 use replab_runtime::NodePath;
 use tokio::sync::Notify;

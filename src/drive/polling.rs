@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use replab_model::cluster::nodes::sample::Sample;
+use replab_data::nodes::sample::Sample;
 use replab_pg::control::{Control, ControlError};
 use replab_pg::polling::Polling;
 

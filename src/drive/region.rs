@@ -1,6 +1,6 @@
 //! The distances between regions.
 
-use replab_model::cluster::network::regions::Regions;
+use replab_data::network::regions::Regions;
 
 use crate::{ActionResult, Operation, link};
 

@@ -14,9 +14,10 @@ mod wal_is_recycled;
 use std::sync::Arc;
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::messages::Event;
-use replab_model::lessons::script::{Experiment, ExperimentRequest, FailureKind, QueryRun, TestFailure};
+use replab_data::NodeName;
+use replab_data::event::Event;
+use replab_data::experiment::{Experiment, ExperimentRequest, FailureKind, TestFailure};
+use replab_data::goal_query::QueryRun;
 use replab_pg::control::Control;
 use replab_pg::polling::Polling;
 use tokio::sync::Mutex;

@@ -3,15 +3,16 @@
 
 use std::time::Duration;
 
-use replab_model::cluster::command::ArchiveAction;
-use replab_model::cluster::messages::OpOutput;
-use replab_model::cluster::nodes::sample::{NodeObservation, Role};
-use replab_model::cluster::restore::plan::{DiskSpace, RestoreAction, RestorePlan};
-use replab_model::cluster::restore::target::Target;
-use replab_model::cluster::restore::{BackupContents, BackupName, CommitRecord, CopyReading, RestoreOutput};
-use replab_model::cluster::work::ledger::WRITES_TABLE;
-use replab_model::vocabulary::text::format_bytes;
-use replab_model::{ExactStep, Lsn, NodeName};
+use replab_data::action::ArchiveAction;
+use replab_data::names::WRITES_TABLE;
+use replab_data::nodes::sample::{NodeObservation, Role};
+use replab_data::outcome::OpOutput;
+use replab_data::restore::target::Target;
+use replab_data::restore::{
+    BackupContents, BackupName, CommitRecord, CopyReading, DiskSpace, RestoreAction, RestoreOutput, RestorePlan,
+};
+use replab_data::text::format_bytes;
+use replab_data::{ExactStep, Lsn, NodeName};
 use replab_pg::control::Control;
 use replab_pg::sql::restore as sql;
 use replab_pg::{conf, restore};

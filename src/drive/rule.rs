@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::messages::OpOutput;
-use replab_model::cluster::replication::sync_rule::SyncRule;
+use replab_data::NodeName;
+use replab_data::outcome::OpOutput;
+use replab_data::sync_rule::SyncRule;
 use replab_pg::control::{Control, ControlError};
 use replab_pg::sql;
 

@@ -4,7 +4,7 @@
 //! new cluster. A reset therefore cancels such actions. Waiting for them isn't enough, because some never end by
 //! themselves, such as a statement that is blocked.
 
-use replab_model::OpId;
+use replab_data::OpId;
 use tokio::sync::{RwLock, watch};
 
 #[derive(Debug, Default)]

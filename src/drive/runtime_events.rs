@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use replab_model::NodeName;
-use replab_model::cluster::log::events::LogEvent;
-use replab_model::cluster::messages::Event;
-use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, Observation};
-use replab_model::cluster::patroni::observations::PatroniObservation;
+use replab_data::NodeName;
+use replab_data::event::Event;
+use replab_data::log::events::LogEvent;
+use replab_data::nodes::sample::{LogLine, NodeObservation, NodeState, Observation};
+use replab_data::patroni::PatroniObservation;
 use replab_runtime::RuntimeEvent;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;

@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use replab_model::cluster::nodes::statements::Execution;
-use replab_model::{NodeName, lock_ignoring_poison};
+use replab_data::nodes::sql_result::Execution;
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_pg::console::clock_us;
 use replab_pg::sql;
 use tokio::time::timeout;

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use futures_util::future::{FutureExt as _, JoinAll, Map, join_all};
-use replab_model::NodeName;
-use replab_model::cluster::messages::Event;
+use replab_data::NodeName;
+use replab_data::event::Event;
 use replab_pg::console::{Console, QueryLimits};
 use replab_pg::control::{Control, ServerError, sanitized_statement};
 use replab_pg::sql::rows::TextRows;

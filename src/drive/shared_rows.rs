@@ -13,14 +13,14 @@ use std::time::Duration;
 
 use futures_util::future::{join, try_join};
 use markers::{DRAIN_TIMEOUT, DiffRounds};
-use replab_model::NodeName;
-use replab_model::cluster::messages::OpOutput;
-use replab_model::cluster::nodes::sample::{NodeObservation, SubscriberSample, SubscriptionRow};
-use replab_model::cluster::primaries::row_changes::ContentionResult;
-use replab_model::cluster::primaries::shared_rows::{
+use replab_data::NodeName;
+use replab_data::nodes::sample::{NodeObservation, SubscriberSample, SubscriptionRow};
+use replab_data::outcome::OpOutput;
+use replab_data::primaries::row_changes::ContentionResult;
+use replab_data::primaries::shared_rows::{
     ConflictKind, ConflictOutcome, ConflictPolicy, DiffResult, ITEMS, ReplicationPair, RowDifference, SharedRow,
 };
-use replab_model::cluster::work::dumps::DumpRequest;
+use replab_data::work::dumps::DumpRequest;
 use replab_pg::control::Control;
 use replab_pg::sql::shared_rows;
 use resolve::Repair;

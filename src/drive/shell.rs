@@ -7,10 +7,9 @@ pub(crate) mod psql;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use replab_model::cluster::messages::OpOutput;
-use replab_model::vocabulary::text::escape_each_line;
-use replab_model::vocabulary::text::summarize_output;
-use replab_model::{ExactStep, NodeName};
+use replab_data::outcome::OpOutput;
+use replab_data::text::{escape_each_line, summarize_output};
+use replab_data::{ExactStep, NodeName};
 use replab_pg::conf;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE, REPL_ROLE};
 use replab_runtime::{Shell, ShellInput, ShellSpec};

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use replab_model::cluster::log::known_errors::KnownError;
-use replab_model::cluster::log::logged_errors::{Activity, LoggedError, LoggedErrors};
-use replab_model::cluster::nodes::sample::LogLine;
-use replab_model::{NodeName, Stamp, lock_ignoring_poison};
+use replab_data::log::known_errors::KnownError;
+use replab_data::log::logged_errors::{Activity, LoggedError, LoggedErrors};
+use replab_data::nodes::sample::LogLine;
+use replab_data::{NodeName, Stamp, lock_ignoring_poison};
 use tokio::time::Instant;
 
 use crate::Context;

@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use futures_util::future::try_join_all;
-use replab_model::cluster::messages::{Event, OpOutput};
-use replab_model::cluster::nodes::topology::{GroupName, Subscription, Topology};
-use replab_model::cluster::primaries::shared_rows::{ConflictPolicy, ITEMS};
-use replab_model::cluster::primaries::subscriptions::ResolvedSubscription;
-use replab_model::{Lsn, NodeName, lock_ignoring_poison};
+use replab_data::event::Event;
+use replab_data::nodes::topology::{GroupName, Subscription, Topology};
+use replab_data::outcome::OpOutput;
+use replab_data::primaries::ResolvedSubscription;
+use replab_data::primaries::shared_rows::{ConflictPolicy, ITEMS};
+use replab_data::{Lsn, NodeName, lock_ignoring_poison};
 use replab_pg::conf::{self, Setting};
 use replab_pg::sql::{self, shared_rows, waits};
 use tokio::time::Instant;

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::messages::{Event, Milestone, OpOutput};
-use replab_model::cluster::network::links::LinkEnd;
-use replab_model::cluster::work::trace::{
+use replab_data::NodeName;
+use replab_data::event::Event;
+use replab_data::network::links::LinkEnd;
+use replab_data::outcome::{Milestone, OpOutput};
+use replab_data::work::trace::{
     CommitTrace, SyncSnapshot, TraceClock, TraceEvent, TraceMessage, TraceOutcome, TracePlan, TracedStandby,
 };
 use replab_pg::sql;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join_all, try_join};
-use replab_model::NodeName;
-use replab_model::cluster::archive::segment::{SEGMENT_BYTES, Segment};
-use replab_model::cluster::failover::wal_counts::{CountedWal, WalRange, WalReading, WalRequest, WalWork};
-use replab_model::cluster::messages::Event;
-use replab_model::cluster::nodes::sample::{NodeObservation, Observation};
-use replab_model::vocabulary::text::joined;
+use replab_data::NodeName;
+use replab_data::archive::segment::{SEGMENT_BYTES, Segment};
+use replab_data::event::Event;
+use replab_data::failover::wal_reading::{CountedWal, WalRange, WalReading, WalRequest, WalWork};
+use replab_data::nodes::sample::{NodeObservation, Observation};
+use replab_data::text::joined;
 use replab_observe::wal::{Scan, ScanPlan, ScanResult};
 use replab_pg::versions::major_of;
 use replab_runtime::{Shell, ShellInput, ShellOutput, ShellSpec};

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use replab_model::cluster::messages::{Event, OpOutput};
-use replab_model::cluster::nodes::watch::{RowSet, WatchAnswer, WatchedQuery};
-use replab_model::{NodeName, OpId, Stamp, lock_ignoring_poison};
-use replab_pg::overload;
-use replab_pg::sql;
+use replab_data::event::Event;
+use replab_data::nodes::watch::{RowSet, WatchAnswer, WatchedQuery};
+use replab_data::outcome::OpOutput;
+use replab_data::{NodeName, OpId, Stamp, lock_ignoring_poison};
 use replab_pg::watch::{WATCH_TIMEOUT, WatchSession};
+use replab_pg::{overload, sql};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::DropGuard;

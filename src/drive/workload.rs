@@ -6,11 +6,10 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::network::links::LinkEnd;
-use replab_model::cluster::state::lab::client_id_range_of;
-use replab_model::cluster::work::readers::ReadTargets;
-use replab_model::{NodeName, lock_ignoring_poison};
+use replab_data::network::links::LinkEnd;
+use replab_data::work::reads::ReadTargets;
+use replab_data::work::writer::{WriterPlan, client_id_range_of};
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_pg::polling::Polling;
 use replab_workload::{ReaderPool, Writers};
 use tokio::task::JoinHandle;

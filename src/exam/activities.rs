@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use replab_model::NodeName;
+use replab_data::NodeName;
 
 /// An activity is regular after so many pauses between its runs. With fewer it may have been part of the program's
 /// setup.

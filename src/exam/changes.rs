@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use jiff::civil::DateTime;
-use replab_model::escape_control_chars;
-use replab_model::vocabulary::text::joined;
+use replab_data::escape_control_chars;
+use replab_data::text::joined;
 
 /// A statement's changes of one table are complete up to this many rows.
 pub const MAX_RECORDED_ROWS: usize = 10_000;

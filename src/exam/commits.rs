@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use replab_model::NodeName;
-use replab_model::vocabulary::text::{count_with_noun, joined};
+use replab_data::NodeName;
+use replab_data::text::{count_with_noun, joined};
 
 use super::changes::{NetChange, Operation, RowChanges, net_changes};
 use super::{Problem, Transaction, TrialReport, hash};

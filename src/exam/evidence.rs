@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use replab_model::NodeName;
-use replab_model::cluster::work::exam::{Grade, Trial};
-use replab_model::vocabulary::durations::format_micros;
-use replab_model::vocabulary::text::{count_with_noun, joined, singular_or_plural};
+use replab_data::NodeName;
+use replab_data::durations::format_micros;
+use replab_data::text::{count_with_noun, joined, singular_or_plural};
+use replab_data::work::exam::{Grade, Trial};
 
 use crate::activities::{Activities, Activity, Regularity};
 use crate::commits::{Answer, History, SentTransaction};

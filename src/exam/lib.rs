@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::sync::Arc;
 
-use replab_model::cluster::work::exam::{DEFAULT_TRIAL_COUNT, Grade, TRIALS, Trial};
-use replab_model::vocabulary::rng::SeededRng;
+use replab_data::rng::SeededRng;
+use replab_data::work::exam::{DEFAULT_TRIAL_COUNT, Grade, TRIALS, Trial};
 use serde::{Deserialize, Serialize};
 
 mod activities;

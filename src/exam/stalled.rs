@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use replab_model::NodeName;
-use replab_model::vocabulary::text::joined;
+use replab_data::NodeName;
+use replab_data::text::joined;
 
 use crate::activities::{Activity, Awaited, Regularity};
 use crate::{Problem, TrialMetrics};

@@ -1,7 +1,7 @@
 //! Tells the teacher how a played lesson differs from theirs, what that has cost, and what to do about it.
 
-use replab_model::lessons::script::{Script, StepKind};
-use replab_model::vocabulary::text::clip_chars;
+use replab_data::text::clip_chars;
+use replab_lesson::script::{Script, StepKind};
 
 use crate::lessons::Choice;
 use crate::pairing::{Outline, Pair, task_of_goal};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::vocabulary::text::joined;
+use replab_data::text::joined;
 use replab_report::learner::QuestionReport;
 use replab_scenario::course::DueDate;
 

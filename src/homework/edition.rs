@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::iter::once;
 
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::condition::Metric;
-use replab_model::lessons::script::{Drill, Script, StepKind};
-use replab_model::vocabulary::passwords::without_passwords;
+use replab_data::nodes::topology::Topology;
+use replab_data::passwords::without_passwords;
+use replab_data::work::writer::WriterPlan;
+use replab_lesson::condition::Metric;
+use replab_lesson::script::{Drill, Script, StepKind};
 use replab_scenario::{Consent, Edition, LoadError, SHIPPED, Scenario, StudentCopy};
 
 use crate::pairing::{Outline, Pair, shared_words_percent};

@@ -4,8 +4,8 @@
 //! results count for the questions and tasks that the chosen edition has too. Nothing else of the student's lesson is
 //! trusted, because they can edit their copy.
 
-use replab_model::Stamp;
-use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_data::Stamp;
+use replab_lesson::script::{Script, Step, StepKind};
 use replab_report::learner::LearnerReport;
 
 use crate::attempts::{GradedStep, Outcome};

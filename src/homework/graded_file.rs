@@ -1,7 +1,7 @@
 //! One file's result, before it is compared with the others.
 
-use replab_model::lessons::script::Drill;
-use replab_model::vocabulary::text::clip_chars;
+use replab_data::text::clip_chars;
+use replab_lesson::script::Drill;
 use unicode_normalization::UnicodeNormalization as _;
 
 use crate::assignment::Assignment;

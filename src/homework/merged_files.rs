@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::vocabulary::text::{clip_chars, count_with_noun, joined, singular_or_plural};
+use replab_data::text::{clip_chars, count_with_noun, joined, singular_or_plural};
 use replab_report::learner::LearnerReport;
 
 use crate::{Grades, Lessons};

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use replab_model::cluster::decisions::step_record::StepRecord;
-use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_cluster::decisions::step_record::StepRecord;
+use replab_lesson::script::{Script, Step, StepKind};
 use serde::{Deserialize, Serialize};
 
 use crate::steps::shared_steps;

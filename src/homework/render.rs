@@ -2,9 +2,10 @@
 
 use std::iter::once;
 
-use replab_model::cluster::decisions::step_record::Solver;
-use replab_model::cluster::journal::Tone;
-use replab_model::vocabulary::text::{count_with_noun, escape_control_chars, joined};
+use replab_cluster::decisions::step_record::Solver;
+use replab_data::escape_control_chars;
+use replab_data::text::{count_with_noun, joined};
+use replab_data::tone::Tone;
 use replab_report::html;
 use replab_report::learner::{LearnerReport, format_time};
 use replab_report::markup::Markup;

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use replab_model::cluster::decisions::step_record::Solver;
-use replab_model::cluster::messages::{LabConfig, Msg, WriterPlan};
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::script::{HandIn, Script};
-use replab_model::vocabulary::text::clip_chars;
-use replab_model::{Lab, Stamp, escape_control_chars};
+use replab_cluster::decisions::step_record::Solver;
+use replab_data::nodes::topology::Topology;
+use replab_data::text::clip_chars;
+use replab_data::work::writer::WriterPlan;
+use replab_data::{Stamp, escape_control_chars};
+use replab_lab::Lab;
+use replab_lab::messages::{LabConfig, Msg};
+use replab_lesson::script::{HandIn, Script};
 use replab_recording::{Entry, Header, PasswordMask, ReadError, Reader, RecordingError};
 use sha2::{Digest as _, Sha256};
 

@@ -1,6 +1,6 @@
 //! A bookmark as the progress file stores it. It can still be resumed after the lesson has been corrected.
 
-use replab_model::lessons::script::{Bookmark, SavedResult, Script};
+use replab_lesson::script::{Bookmark, SavedResult, Script};
 use replab_scenario::SHIPPED;
 use serde::{Deserialize, Serialize};
 

@@ -1,12 +1,12 @@
 //! Enters a student's score in their hand-ins: which of them count, and what the teacher should know about them.
 
 use jiff::Timestamp;
-use replab_model::vocabulary::text::joined;
+use replab_data::text::joined;
 use replab_scenario::course::AttemptRule;
 
-use crate::attempts::Outcome;
+use crate::attempts::{self, Outcome};
 use crate::pairing::{Outline, Pair};
-use crate::{Flag, FlagKind, GradedHandIn, LessonScore, Score, Student, attempts};
+use crate::{Flag, FlagKind, GradedHandIn, LessonScore, Score, Student};
 
 /// None if the student has no hand-in for this lesson.
 pub(super) fn score_and_mark(

@@ -1,9 +1,10 @@
 //! Brings steps into the form in which they are compared, so that their layout makes no difference.
 
-use replab_model::cluster::command::Command;
-use replab_model::lessons::condition::Condition;
-use replab_model::lessons::script::{GoalQuery, Script, Step, StepKind};
-use replab_model::vocabulary::sql::{TokenKind, tokens};
+use replab_cluster::command::Command;
+use replab_data::goal_query::GoalQuery;
+use replab_data::sql::{TokenKind, tokens};
+use replab_lesson::condition::Condition;
+use replab_lesson::script::{Script, Step, StepKind};
 
 /// The steps that a lesson shares with its student's copy, with their indexes. Recipes are left out: they come with the
 /// program.

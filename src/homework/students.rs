@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::vocabulary::text::{is_terminal_control_char, joined};
+use replab_data::text::{is_terminal_control_char, joined};
 use unicode_normalization::UnicodeNormalization as _;
 
 use crate::submitter::{Submitter, is_placeholder_name, is_zip};

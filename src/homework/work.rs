@@ -1,8 +1,10 @@
 //! What a step does to the cluster or asks of it, without its wording. Two tasks are the same if their goals, and all
 //! the work before them, are the same.
 
-use replab_model::lessons::condition::Condition;
-use replab_model::lessons::script::{Experiment, FaultTest, GoalQuery, Script, Step, StepKind};
+use replab_data::experiment::Experiment;
+use replab_data::goal_query::GoalQuery;
+use replab_lesson::condition::Condition;
+use replab_lesson::script::{FaultTest, Script, Step, StepKind};
 use replab_recording::migration;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};

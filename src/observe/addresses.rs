@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use replab_model::cluster::nodes::sample::Sample;
-use replab_model::cluster::nodes::setup::Peer;
-use replab_model::{NodeName, lock_ignoring_poison};
+use replab_data::nodes::sample::Sample;
+use replab_data::nodes::setup::Peer;
+use replab_data::{NodeName, lock_ignoring_poison};
 
 /// The port of a connection string that names none (manual, "Parameter Key Words").
 const DEFAULT_PORT: u16 = 5432;

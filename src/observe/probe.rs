@@ -4,12 +4,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::failover::detector::Probe;
-use replab_model::cluster::messages::Event;
-use replab_pg::Secret;
-use replab_pg::overload;
+use replab_data::NodeName;
+use replab_data::event::Event;
+use replab_data::failover::Probe;
 use replab_pg::probe::{ProbeConnection, ProbeError};
+use replab_pg::{Secret, overload};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 

@@ -22,9 +22,9 @@ mod tally;
 
 use std::ops::ControlFlow;
 
-use replab_model::Lsn;
-use replab_model::cluster::archive::segment::Segment;
-use replab_model::cluster::failover::wal_counts::{CountedWal, WalRange};
+use replab_data::Lsn;
+use replab_data::archive::segment::Segment;
+use replab_data::failover::wal_reading::{CountedWal, WalRange};
 use replab_pg::control::DatabaseCatalog;
 
 use self::catalog::Catalog;

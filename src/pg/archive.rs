@@ -1,10 +1,9 @@
 //! The lab's `archive_command` and `restore_command`, and its other shell commands for the store (manual, "Setting Up
 //! WAL Archiving"). `store` is the store's path as the servers see it.
 
-use replab_model::cluster::archive::ArchiveMode;
-use replab_model::cluster::archive::archiver::CommandKind;
-use replab_model::cluster::archive::segment::Segment;
-use replab_model::vocabulary::text::shell_quote;
+use replab_data::archive::segment::Segment;
+use replab_data::archive::{ArchiveMode, CommandKind};
+use replab_data::text::shell_quote;
 
 use crate::conf::{InvalidSetting, Setting};
 use crate::files::ARCHIVE_DIR;

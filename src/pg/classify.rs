@@ -7,9 +7,9 @@
 //! arrives, then WARNING 57P01, then the end. What arrives after `ReadyForQuery`, such as a FATAL, is about no write at
 //! all.
 
-use replab_model::cluster::work::ledger::Ack;
-use replab_model::escape_control_chars;
-use replab_model::vocabulary::terms::CommitLevel;
+use replab_data::escape_control_chars;
+use replab_data::terms::CommitLevel;
+use replab_data::work::write_ids::Ack;
 
 use crate::control::ServerError;
 use crate::wire::row_values;

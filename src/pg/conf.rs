@@ -1,10 +1,10 @@
 //! The configuration files of a lab's servers. Pure: text in, text out.
 
-use replab_model::NodeName;
-use replab_model::vocabulary::text::quote_conf_value;
+use replab_data::NodeName;
+use replab_data::text::{is_setting_name, quote_conf_value};
 
 use crate::files::{NodeFile, NodePath, SHELL_PASSFILE, TemplateSpec};
-use crate::quote::{conninfo_value, is_setting_name, passfile_field};
+use crate::quote::{conninfo_value, passfile_field};
 use crate::secret::{Passwords, Secret, TemplateKey};
 use crate::sql;
 

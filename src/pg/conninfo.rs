@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use percent_encoding::percent_decode_str;
-use replab_model::cluster::nodes::setup::Peer;
-use replab_model::escape_control_chars;
+use replab_data::escape_control_chars;
+use replab_data::nodes::setup::Peer;
 
 /// What the lab needs of a connection string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -8,15 +8,16 @@ use std::time::Duration;
 
 use bytes::{BufMut as _, BytesMut};
 use postgres_protocol::message::frontend;
-use replab_model::cluster::nodes::sql_result::SessionState;
-use replab_model::cluster::nodes::statements::{CONSOLE_APPLICATION, Execution};
-use replab_model::escape_control_chars;
+use replab_data::escape_control_chars;
+use replab_data::names::CONSOLE_APPLICATION;
+use replab_data::nodes::sql_result::{Execution, SessionState};
 
 use self::answer::AnswerReader;
 pub use self::answer::clock_us;
 use super::control::{Control, ControlError, ServerError};
 use super::secret::Secret;
-use super::sql::{self, rows::TextRows};
+use super::sql;
+use super::sql::rows::TextRows;
 use super::wire::{Login, Wire, WireError};
 
 pub(crate) mod answer;

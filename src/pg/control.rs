@@ -26,19 +26,20 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-pub use error::{ControlError, ServerError};
-pub use inspection::SubscriptionReading;
-pub use login_probe::{ApplicationLogin, LoginFailure};
-pub use record::sanitized_statement;
-pub use relations::{DatabaseCatalog, Relation};
-use replab_model::lock_ignoring_poison;
+use replab_data::lock_ignoring_poison;
 use session::ControlSession;
-pub use setup::parse_backup_label;
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::secret::Secret;
 use crate::overload;
 use crate::polling::Polling;
+
+pub use error::{ControlError, ServerError};
+pub use inspection::SubscriptionReading;
+pub use login_probe::{ApplicationLogin, LoginFailure};
+pub use record::sanitized_statement;
+pub use relations::{DatabaseCatalog, Relation};
+pub use setup::parse_backup_label;
 
 /// How long a call may take.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);

@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use replab_model::NodeName;
-use replab_model::cluster::patroni::SCOPE;
-use replab_model::vocabulary::text::joined;
+use replab_data::NodeName;
+use replab_data::patroni::SCOPE;
+use replab_data::text::joined;
 
 use crate::conf::{self, Setting};
 use crate::files::{NodeFile, NodePath};

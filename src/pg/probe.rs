@@ -4,9 +4,9 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
-use replab_model::cluster::failover::detector::Probe;
-use replab_model::cluster::nodes::sample::Role;
-use replab_model::{Lsn, escape_control_chars};
+use replab_data::failover::Probe;
+use replab_data::nodes::sample::Role;
+use replab_data::{Lsn, escape_control_chars};
 use tokio_postgres::Statement;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::PgLsn;

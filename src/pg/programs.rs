@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use replab_model::Lsn;
-use replab_model::vocabulary::text::shell_quote;
+use replab_data::Lsn;
+use replab_data::text::shell_quote;
 
 use crate::conf::{CONNINFO_OPTIONS, Upstream, private_dir_file, template_spec};
 use crate::files::NodeFile;

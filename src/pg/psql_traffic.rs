@@ -2,10 +2,10 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use replab_model::NodeName;
-use replab_model::cluster::nodes::psql::{PsqlConnection, PsqlEvent};
-use replab_model::cluster::nodes::sql_result::{SessionState, SqlResult};
-use replab_model::vocabulary::sql::on_one_line;
+use replab_data::NodeName;
+use replab_data::nodes::psql::{PsqlConnection, PsqlEvent};
+use replab_data::nodes::sql_result::{SessionState, SqlResult};
+use replab_data::sql::on_one_line;
 
 use crate::classify::Frame;
 use crate::console::QueryLimits;

@@ -2,7 +2,6 @@
 
 pub use postgres_protocol::escape::escape_identifier as ident;
 use postgres_protocol::escape::escape_literal;
-pub use replab_model::vocabulary::text::is_setting_name;
 
 /// An SQL string literal that doesn't depend on `standard_conforming_strings`.
 pub fn literal(text: &str) -> String {
@@ -23,16 +22,14 @@ pub fn passfile_field(value: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use replab_data::text::is_setting_name;
 
     #[test]
     fn each_syntax_is_quoted_correctly() {
         assert_eq!(ident("a\"b"), "\"a\"\"b\"");
         assert_eq!(literal("it's"), "'it''s'");
         assert_eq!(literal(r"a\'b"), r"E'a\\''b'");
-        assert_eq!(
-            replab_model::vocabulary::text::quote_conf_value(r"it's a\b"),
-            r"'it''s a\\b'"
-        );
+        assert_eq!(replab_data::text::quote_conf_value(r"it's a\b"), r"'it''s a\\b'");
         assert_eq!(conninfo_value(r"it's a\b"), r"'it\'s a\\b'");
         assert_eq!(passfile_field(r"a:b\c"), r"a\:b\\c");
     }

@@ -2,11 +2,10 @@
 //!
 //! They run in a node's shell, so they are what a user would type there.
 
-use replab_model::cluster::restore::plan::RestorePlan;
-use replab_model::cluster::restore::target::{Target, TargetTimeline};
-use replab_model::cluster::restore::{BackupContents, BackupName, CommitRecord};
-use replab_model::escape_control_chars;
-use replab_model::vocabulary::text::{quote_conf_value, shell_quote};
+use replab_data::escape_control_chars;
+use replab_data::restore::target::{Target, TargetTimeline};
+use replab_data::restore::{BackupContents, BackupName, CommitRecord, RestorePlan};
+use replab_data::text::{quote_conf_value, shell_quote};
 
 use crate::archive;
 use crate::sql::REPL_ROLE;

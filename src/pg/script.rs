@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::io::BufRead as _;
 use std::ops::Range;
 
-use replab_model::vocabulary::sql::{is_word_byte, token_length};
+use replab_data::sql::{is_word_byte, token_length};
 
 /// Words in the position of a role that name none.
 const NOT_ROLES: [&str; 6] = [

@@ -2,7 +2,7 @@
 //! it only reads, on a standby. The statements behind the user's commands are public and contain their values: the lab
 //! shows the very text that it sent.
 
-use replab_model::{Lsn, WriteId};
+use replab_data::{Lsn, WriteId};
 
 use super::quote::{ident, literal};
 
@@ -36,11 +36,11 @@ pub const REPL_ROLE: &str = "replab_repl";
 /// The role of lessons' SQL: a lesson from elsewhere reaches no further than the lab's database.
 pub const LESSON_ROLE: &str = "replab_lesson";
 /// The database with the lab's tables.
-pub const DATABASE: &str = replab_model::cluster::nodes::statements::LAB_DATABASE;
+pub const DATABASE: &str = replab_data::names::LAB_DATABASE;
 /// A database that every server has.
 pub const MAINTENANCE_DATABASE: &str = "postgres";
 /// `application_name` of the control connection.
-pub const CONTROL_NAME: &str = replab_model::cluster::log::own_logins::CONTROL_NAME;
+pub const CONTROL_NAME: &str = replab_data::names::CONTROL_NAME;
 
 /// The template's roles, database and tables, for psql in database `postgres`.
 ///

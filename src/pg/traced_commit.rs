@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use replab_model::cluster::work::trace::TraceOutcome;
-use replab_model::vocabulary::terms::CommitLevel;
+use replab_data::terms::CommitLevel;
+use replab_data::work::trace::TraceOutcome;
 
 use crate::classify::{SYNC_REP_WAIT_ROUTINE, parse_error_fields};
 use crate::secret::Secret;

@@ -1,9 +1,9 @@
 //! Restores a backup into a temporary directory, only to see what it has. The copy runs in single-user mode, so it
 //! needs no port and no node, and it ends by itself. Pure: text in, text out.
 
-use replab_model::cluster::restore::BackupName;
-use replab_model::cluster::work::ledger::WriteIds;
-use replab_model::vocabulary::text::{quote_conf_value, shell_quote};
+use replab_data::restore::BackupName;
+use replab_data::text::{quote_conf_value, shell_quote};
+use replab_data::work::write_ids::WriteIds;
 
 use crate::{archive, restore, sql};
 

@@ -3,9 +3,9 @@
 //! # Adding a version
 //!
 //! 1. Extend `SUPPORTED` in this file. Update the unit test here and the warning in `tests/e2e/cli.rs`,
-//!    which both use the next version as an unsupported one. The default version is `POSTGRES` in `src/model/lib.rs`.
+//!    which both use the next version as an unsupported one. The default version is `POSTGRES` in `src/data/lib.rs`.
 //!    Extend `FETCHABLE` once conda-forge has the version.
-//! 2. Merge the version's `pg_settings` into `src/scenario/settings.tsv`; `src/scenario/settings.rs` describes the
+//! 2. Merge the version's `pg_settings` into `src/data/settings.tsv`; `src/scenario/settings.rs` describes the
 //!    columns. Add settings that run programs or load code to `FORBIDDEN_SETTINGS`.
 //! 3. Map the version to a Debian suite in `choose_suite` in `assets/image/build.sh`. Update the help of `image build`
 //!    in `src/cli.rs`, and add an image test in `tests/postgres/docker_runtime/images.rs`.

@@ -4,7 +4,7 @@
 //! itself, whose page and record headers (xlog_internal.h, xlogrecord.h) are the same in all supported versions. It
 //! assumes a little-endian server with 8 kB WAL pages.
 
-use replab_model::Lsn;
+use replab_data::Lsn;
 
 const PAGE_BYTES: u64 = 8192;
 /// `XLP_LONG_HEADER` in the second field of a page header: the header has five words instead of three.

@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::BytesMut;
 use postgres_protocol::IsNull;
 use postgres_protocol::message::frontend;
-use replab_model::cluster::nodes::watch::{Row, RowSet};
-use replab_model::escape_control_chars;
+use replab_data::escape_control_chars;
+use replab_data::nodes::watch::{Row, RowSet};
 
 use super::classify::parse_error_fields;
 use super::console::answer::parse_column_names;

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::NodeName;
-use replab_model::cluster::command::{Command, Sql, WorkloadCommand};
+use replab_cluster::command::{Command, WorkloadCommand};
+use replab_data::NodeName;
+use replab_data::action::Sql;
 use replab_scenario::draft::{Draft, DraftStep};
 
 use self::facts::{Fact, Role, shown_seconds};

@@ -6,9 +6,11 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 
 use flate2::Compression;
-use replab_model::cluster::journal::Actor;
-use replab_model::lessons::script::TextMoment;
-use replab_model::{Lab, LabStage, Stamp};
+use replab_cluster::LabStage;
+use replab_cluster::journal::Actor;
+use replab_data::Stamp;
+use replab_lab::Lab;
+use replab_lesson::script::TextMoment;
 
 use crate::reader::decode_member;
 use crate::{ChunkLocation, Entry, Header, ReadError, Reader, RecordingError, compress, decompress};

@@ -12,10 +12,11 @@ use std::io::{Read as _, Write as _};
 use flate2::Compression;
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::decisions::Decision;
-use replab_model::cluster::messages::Msg;
-use replab_model::{Applied, Lab, Stamp};
+use replab_cluster::command::CommandOrigin;
+use replab_cluster::decisions::Decision;
+use replab_data::Stamp;
+use replab_lab::messages::Msg;
+use replab_lab::{Applied, Lab};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -79,7 +80,7 @@ pub struct Entry {
 
 impl Entry {
     pub fn apply_to(self, lab: &mut Lab) -> Applied {
-        replab_model::apply(lab, self.at, self.msg, self.decisions)
+        replab_lab::apply(lab, self.at, self.msg, self.decisions)
     }
 }
 

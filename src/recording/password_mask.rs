@@ -8,12 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::command::{Command, FreeText, PatroniAction};
-use replab_model::cluster::messages::{Effect, LabConfig, Msg};
-use replab_model::cluster::nodes::psql::PsqlEvent;
-use replab_model::cluster::nodes::sample::{NodeObservation, Observation};
-use replab_model::vocabulary::passwords::{HIDDEN, Origin, find_passwords, may_have_password, replace_passwords};
+use replab_cluster::command::{Command, FreeText};
+use replab_cluster::effect::Effect;
+use replab_data::action::{Action, PatroniAction};
+use replab_data::nodes::psql::PsqlEvent;
+use replab_data::nodes::sample::{NodeObservation, Observation};
+use replab_data::passwords::{HIDDEN, Origin, find_passwords, may_have_password, replace_passwords};
+use replab_lab::messages::{LabConfig, Msg};
 use serde_json::{Value, json};
 
 use self::echo::{Context, Echoes};

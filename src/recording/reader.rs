@@ -1,9 +1,9 @@
 //! Reads a recording of any format, chunk by chunk, and checks that it is whole. The file may be a stranger's, so only
 //! one chunk's text is in memory at a time.
 
-use replab_model::Stamp;
-use replab_model::cluster::decisions::Decision;
-use replab_model::cluster::messages::Msg;
+use replab_cluster::decisions::Decision;
+use replab_data::Stamp;
+use replab_lab::messages::Msg;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 
 use flate2::Compression;
-use replab_model::cluster::messages::Msg;
-use replab_model::lessons::script::{Revision, Step, StepKind};
+use replab_lab::messages::Msg;
+use replab_lesson::script::{Revision, Step, StepKind};
 
 use crate::migration::FIRST_WITH_DECISIONS;
 use crate::reader::{has_links, parse_message};

@@ -2,10 +2,10 @@
 
 use std::sync::Mutex;
 
-use replab_model::cluster::network::links::DirectionTraffic;
+use replab_data::lock_ignoring_poison;
+use replab_data::network::links::DirectionTraffic;
 use serde::{Deserialize, Serialize};
 
-use crate::lock_ignoring_poison;
 use crate::protocol::{Direction, WireActivity};
 
 /// A snapshot of a relay's counters.

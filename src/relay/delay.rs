@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
 
-use replab_model::cluster::network::links::LinkDelay;
+use replab_data::network::links::LinkDelay;
 use tokio::time::Instant;
 
 /// Maximum bytes in flight: 80 ms at 50 MB/s.

@@ -4,7 +4,7 @@
 use std::future::pending;
 use std::time::Duration;
 
-use replab_model::cluster::network::links::DirectionFaults;
+use replab_data::network::links::DirectionFaults;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 use tokio::sync::watch;

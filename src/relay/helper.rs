@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use messages::{DesiredRelayState, HelperReport, HelperRequest, RelayUpstream};
+use replab_data::lock_ignoring_poison;
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, Join, split,
 };
@@ -25,7 +26,7 @@ use yamux::Mode;
 
 use crate::dial::DialTarget;
 use crate::streams::{Tunnel, Tunnels, multiplex, tunnel_to_address};
-use crate::{LinkState, RelayStats, lock_ignoring_poison, relay_runtime};
+use crate::{LinkState, RelayStats, relay_runtime};
 
 mod messages;
 mod server;

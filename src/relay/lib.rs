@@ -41,20 +41,20 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, LazyLock};
 
-pub use count::RelayStats;
 use count::TrafficCounters;
-pub use dial::DialTarget;
 use dial::UpstreamStream;
-pub use faults::RelayFaults;
 use helper::RelayHelper;
 use listener::Listener;
-pub use listener::{ListenAddress, Subnet};
-use replab_model::lock_ignoring_poison;
 use throttle::TokenBucket;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::runtime::{self, Handle};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
+
+pub use count::RelayStats;
+pub use dial::DialTarget;
+pub use faults::RelayFaults;
+pub use listener::{ListenAddress, Subnet};
 pub use trace::{Passage, RelayTrace, TraceRequest};
 
 /// Size in bytes of the socket buffer for each direction of a connection on each side. Linux doubles it.

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use replab_model::cluster::nodes::psql::{ConnectionId, PsqlEvent};
-use replab_model::{NodeName, lock_ignoring_poison};
+use replab_data::nodes::psql::{ConnectionId, PsqlEvent};
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_pg::classify::Frame;
 use replab_pg::conversation::{CANCEL, ENCRYPTION};
 use replab_pg::psql_traffic::PsqlTraffic;

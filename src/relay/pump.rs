@@ -12,17 +12,18 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use replab_data::lock_ignoring_poison;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::LinkState;
 use super::delay::{DelayLine, Segment};
 use super::dial::UpstreamStream;
 use super::faults::{self, RelayFaults};
 use super::protocol::{Direction, MessageCounter};
 use super::trace::ConnectionTrace;
-use super::{LinkState, lock_ignoring_poison};
 
 const CHUNK: usize = 32 * 1024;
 /// A server that answers one connection answers all of them within this time.

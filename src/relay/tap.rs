@@ -14,9 +14,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_exam::evidence::Evidence;
 use replab_exam::{WireEvent, WriteEffect};
-use replab_model::NodeName;
 use replab_pg::conversation::ProtocolTracker;
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -26,7 +26,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::listener::{ListenAddress, Listener};
 use super::sockets::{self, SocketEntry};
-use super::{faults, lock_ignoring_poison, packet_drop};
+use super::{faults, packet_drop};
 
 /// The tap that leads to a standby. A tap has the name of its environment variable.
 pub const STANDBY: &str = "REPLAB_STANDBY";
@@ -368,8 +368,8 @@ impl TapConnection {
 mod tests {
     use std::io::Write as _;
 
+    use replab_data::work::exam::Trial;
     use replab_exam::evidence::Takeover;
-    use replab_model::cluster::work::exam::Trial;
 
     use super::*;
 

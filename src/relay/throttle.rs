@@ -3,9 +3,8 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use replab_data::lock_ignoring_poison;
 use tokio::time::Instant;
-
-use super::lock_ignoring_poison;
 
 /// What an idle link may pass at once: this many seconds' worth, but at least a protocol message or two.
 const BURST: f64 = 0.02;

@@ -8,15 +8,15 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{LazyLock, Mutex};
 use std::time::SystemTime;
 
-use replab_model::Lsn;
-use replab_model::cluster::work::trace::TraceMessage;
+use replab_data::work::trace::TraceMessage;
+use replab_data::{Lsn, lock_ignoring_poison};
 use replab_pg::framing::Framer;
 use replab_pg::wal_stream::{CommitFinder, MESSAGE_HEAD_BYTES, reported_positions, wal_start};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use super::Relay;
 use super::protocol::{Direction, MessageCounter};
-use super::{Relay, lock_ignoring_poison};
 
 /// What a relay watches for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,11 +1,12 @@
 //! The WAL archive, base backups and restores in a report: their JSON fields and their sections.
 
-use replab_model::cluster::archive::restorable::Restorable;
-use replab_model::cluster::archive::segment::Segment;
-use replab_model::cluster::journal::Tone;
-use replab_model::cluster::restore::{Backup, Restore, RestoredWrites};
-use replab_model::vocabulary::text::{count_with_noun, format_bytes};
-use replab_model::{LabModel, Stamp};
+use replab_cluster::archive::restorable::Restorable;
+use replab_cluster::restore::{Backup, Restore, RestoredWrites};
+use replab_data::Stamp;
+use replab_data::archive::segment::Segment;
+use replab_data::text::{count_with_noun, format_bytes};
+use replab_data::tone::Tone;
+use replab_lab::LabModel;
 use serde::{Deserialize, Serialize};
 
 use crate::Report;

@@ -1,6 +1,6 @@
 //! The part of the report that `replab chaos` adds: its rounds, the commands in each, and why it failed.
 
-use replab_model::vocabulary::text::count_with_noun;
+use replab_data::text::count_with_noun;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

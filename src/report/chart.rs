@@ -1,8 +1,8 @@
 //! A chart over the lab's life as SVG: lines with a legend and axes, and behind them the faults as bands.
 
-use replab_model::Stamp;
-use replab_model::cluster::fault_log::FaultSpan;
-use replab_model::vocabulary::time_axis::TimeAxis;
+use replab_cluster::fault_log::FaultSpan;
+use replab_data::Stamp;
+use replab_data::time_axis::TimeAxis;
 
 use crate::markup::Markup;
 

@@ -1,10 +1,10 @@
 //! A cluster as plain files that run without replab: for Docker Compose, with short scripts that say what they do.
 
-use replab_model::NodeName;
-use replab_model::cluster::nodes::limits::ORIGINS;
-use replab_model::cluster::nodes::snapshot::ClusterSnapshot;
-use replab_model::cluster::nodes::topology::{NodePlan, Topology};
-use replab_model::vocabulary::text::quote_conf_value;
+use replab_cluster::nodes::snapshot::ClusterSnapshot;
+use replab_data::NodeName;
+use replab_data::nodes::limits::ORIGINS;
+use replab_data::nodes::topology::{NodePlan, Topology};
+use replab_data::text::quote_conf_value;
 
 mod readme;
 

@@ -1,9 +1,9 @@
 //! Renders an exam result in each report format.
 
+use replab_data::durations::format_seconds;
+use replab_data::tone::Tone;
+use replab_data::work::exam::Grade;
 use replab_exam::{ExamReport, TrialReport};
-use replab_model::cluster::journal::Tone;
-use replab_model::cluster::work::exam::Grade;
-use replab_model::vocabulary::durations::format_seconds;
 
 use super::junit::{self, JunitCase, TestStatus};
 use super::sections::{ReportDocument, ReportRow, section};

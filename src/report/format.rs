@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use replab_model::Lab;
+use replab_lab::Lab;
 
 use super::{Report, html, junit, markdown, sections};
 

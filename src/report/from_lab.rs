@@ -1,13 +1,16 @@
 //! Builds the report from the model: one for each group, and their sums if the lab has several.
 
-use replab_model::cluster::failover::handover::{Handover, HandoverKind, Timeline};
-use replab_model::cluster::failover::lineage::Rejoined;
-use replab_model::cluster::fault_log::FaultSpan;
-use replab_model::cluster::work::ledger::{self, LedgerCounts, WriteIds};
-use replab_model::cluster::work::verdict::{NodeTally, SplitBrainSide};
-use replab_model::diagnosis::status::NodeStatus;
-use replab_model::lessons::script::Script;
-use replab_model::{Lab, LabModel, LabStage, NodeName, Stamp};
+use replab_cluster::LabStage;
+use replab_cluster::failover::handover::{Handover, HandoverKind, Timeline};
+use replab_cluster::fault_log::FaultSpan;
+use replab_cluster::work::ledger::LedgerCounts;
+use replab_cluster::work::verdict::{NodeTally, SplitBrainSide};
+use replab_control::diagnosis::status::NodeStatus;
+use replab_data::failover::histories::Rejoined;
+use replab_data::work::write_ids::{WriteIds, ids_union};
+use replab_data::{NodeName, Stamp};
+use replab_lab::{Lab, LabModel};
+use replab_lesson::script::Script;
 
 use crate::archive::{ArchiveReport, backup_report, restore_report};
 use crate::learner::LearnerReport;
@@ -48,7 +51,7 @@ impl Report {
             bring_up_ms: model.shared.bring_up_ms,
             postgres: model.shared.postgres.clone(),
             runtime: model.shared.runtime.clone(),
-            acked_ids: ledger::ids_union(&model.ledger.acked, &model.ledger.warned),
+            acked_ids: ids_union(&model.ledger.acked, &model.ledger.warned),
             unknown_ids: model.ledger.unknown.clone(),
             lost_transactions: model.disclosed_lost_transactions().map(|count| TransactionsReport {
                 count: count.transactions,

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::cluster::journal::Tone;
-use replab_model::cluster::work::history::ChartPoint;
-use replab_model::vocabulary::text::format_bytes;
-use replab_model::{Lab, LabModel, NodeName};
+use replab_cluster::work::history::ChartPoint;
+use replab_data::NodeName;
+use replab_data::text::format_bytes;
+use replab_data::tone::Tone;
+use replab_lab::{Lab, LabModel};
 
 use crate::chart::{Chart, Scale, Series};
 use crate::markup::Markup;

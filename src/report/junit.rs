@@ -1,7 +1,7 @@
 //! The report as JUnit's XML for CI systems: a test case for each step, for the bring-up, the verdict, and an aborted
 //! run.
 
-use replab_model::Lab;
+use replab_lab::Lab;
 
 use super::Report;
 use super::chaos::ChaosReport;

@@ -1,10 +1,10 @@
 //! The `learner` part of a report: first answers, hints, who solved each task, and the commands given.
 
-use replab_model::Stamp;
-use replab_model::cluster::decisions::step_record::{Solver, StepRecord};
-use replab_model::cluster::journal::Tone;
-use replab_model::lessons::script::{LearnerCommand, Script, StepKind};
-use replab_model::vocabulary::text::count_with_noun;
+use replab_cluster::decisions::step_record::{Solver, StepRecord};
+use replab_data::Stamp;
+use replab_data::text::count_with_noun;
+use replab_data::tone::Tone;
+use replab_lesson::script::{LearnerCommand, Script, StepKind};
 use serde::{Deserialize, Serialize};
 
 use crate::sections::{ReportRow, ReportSection, section};

@@ -17,13 +17,13 @@ pub mod sections;
 mod timeline;
 
 pub use format::{EXTENSIONS, ReportFormat, parse_path};
-use replab_model::cluster::failover::handover::PhaseTimes;
-use replab_model::cluster::failover::transactions::TableChanges;
-use replab_model::cluster::primaries::row_gaps::UndeliveredRows;
-use replab_model::cluster::work::comparison::ComparisonTable;
-use replab_model::cluster::work::ledger::WriteIds;
-use replab_model::cluster::work::loss_status::LossStatus;
-use replab_model::diagnosis::status::NodeStatus;
+use replab_cluster::failover::handover::PhaseTimes;
+use replab_cluster::primaries::row_gaps::UndeliveredRows;
+use replab_cluster::work::loss_status::LossStatus;
+use replab_control::diagnosis::status::NodeStatus;
+use replab_data::failover::transactions::TableChanges;
+use replab_data::work::comparison::ComparisonTable;
+use replab_data::work::write_ids::WriteIds;
 use serde::{Deserialize, Serialize};
 
 /// The version of the JSON report. It is incremented if a field is removed or changes its meaning, which should not

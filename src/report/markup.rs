@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use pulldown_cmark::{Alignment, Event, Tag, TagEnd};
-use replab_model::vocabulary::text::is_terminal_control_char;
+use replab_data::text::is_terminal_control_char;
 use replab_scenario::markdown::{events, link_address};
 
 /// An attribute: its name, and a value that will be escaped.

@@ -2,16 +2,19 @@
 
 use std::iter::{once, repeat_n};
 
-use replab_model::cluster::failover::transactions::TableChanges;
-use replab_model::cluster::journal::{JournalEntry, Tone};
-use replab_model::cluster::work::comparison::{ComparisonCase, ComparisonTable};
-use replab_model::cluster::work::ledger;
-use replab_model::cluster::work::loss_status::{LossState, LossStatus};
-use replab_model::cluster::work::readers::ReadStats;
-use replab_model::cluster::work::verdict::{Verdict, Verification};
-use replab_model::lessons::script::{Script, Step, StepKind};
-use replab_model::vocabulary::text::count_with_noun;
-use replab_model::{Lab, LabModel, LogEntry, NodeName, Stamp};
+use replab_cluster::LogEntry;
+use replab_cluster::journal::JournalEntry;
+use replab_cluster::work::loss_status::{LossState, LossStatus};
+use replab_cluster::work::verdict::{Verdict, Verification};
+use replab_data::failover::transactions::TableChanges;
+use replab_data::text::count_with_noun;
+use replab_data::tone::Tone;
+use replab_data::work::comparison::{ComparisonCase, ComparisonTable};
+use replab_data::work::reads::ReadStats;
+use replab_data::work::write_ids::count;
+use replab_data::{NodeName, Stamp};
+use replab_lab::{Lab, LabModel};
+use replab_lesson::script::{Script, Step, StepKind};
 
 use crate::chaos::{ChaosReport, RoundReport};
 use crate::learner::LearnerReport;
@@ -641,7 +644,7 @@ fn rejoins_section(report: &Report) -> ReportSection {
         let discarded = r
             .discarded
             .as_ref()
-            .map_or("could not be counted".to_owned(), |ids| ledger::count(ids).to_string());
+            .map_or("could not be counted".to_owned(), |ids| count(ids).to_string());
         ReportRow::plain([
             &r.node,
             &format_seconds(r.at_ms),
@@ -660,7 +663,7 @@ fn split_brain_section(report: &Report) -> ReportSection {
             Tone::Warn,
             [
                 s.node.clone(),
-                ledger::count(&s.only).to_string(),
+                count(&s.only).to_string(),
                 s.lost_if_it_loses.to_string(),
             ],
         )

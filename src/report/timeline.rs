@@ -1,9 +1,9 @@
 //! The timeline of each incident as SVG: the diagram of the screen, with a column for each pixel.
 
-use replab_model::LabModel;
-use replab_model::cluster::incident::archive::{self, ArchiveLanes};
-use replab_model::cluster::incident::diagram::{BracketKind, Diagram, LaneRow, PositionedBracket};
-use replab_model::cluster::incident::lanes::{LaneState, SpanDetail};
+use replab_cluster::incident::archive::{self, ArchiveLanes};
+use replab_cluster::incident::diagram::{BracketKind, Diagram, LaneRow, PositionedBracket};
+use replab_cluster::incident::lanes::{LaneState, SpanDetail};
+use replab_lab::LabModel;
 
 use crate::chart::{LEFT, RIGHT, TICK_PIXELS, WIDTH, draw_time_axis};
 use crate::markup::Markup;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use replab_model::NodeName;
+use replab_data::NodeName;
 use replab_relay::{DialTarget, RelaySite};
 use tokio::sync::mpsc;
 

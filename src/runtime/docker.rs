@@ -10,7 +10,7 @@ use failure::runtime_error;
 use network::PendingNetwork;
 use reachability::Reachability;
 use relay_container::RelayContainer;
-use replab_model::NodeName;
+use replab_data::{NodeName, lock_ignoring_poison};
 use table::{ContainerNode, NodeTable};
 use template::TemplateImage;
 use tokio::sync::{OnceCell, mpsc};
@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 
 use crate::events::EventSender;
-use crate::{Owner, Result, RuntimeEvent, lock_ignoring_poison};
+use crate::{Owner, Result, RuntimeEvent};
 
 mod archive;
 mod builds;

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use replab_model::cluster::work::dumps::DumpFile;
+use replab_data::work::dumps::DumpFile;
 
 use crate::{Leftover, Owner, dir_entry_paths, owner};
 

@@ -1,7 +1,7 @@
 //! A runtime's stream of events: bounded and in order. States are never dropped.
 
-use replab_model::NodeName;
-use replab_model::cluster::nodes::sample::{LogLine, NodeState};
+use replab_data::NodeName;
+use replab_data::nodes::sample::{LogLine, NodeState};
 use tokio::sync::mpsc;
 
 use crate::RuntimeEvent;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::vocabulary::text::{escape_each_line, shell_quote};
+use replab_data::NodeName;
+use replab_data::text::{escape_each_line, shell_quote};
 use replab_pg::conf::PASSFILE;
 use tokio::time::timeout;
 

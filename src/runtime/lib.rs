@@ -9,7 +9,6 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use replab_model::lock_ignoring_poison;
 use rustix::process::geteuid;
 use tokio::sync::mpsc;
 
@@ -56,7 +55,7 @@ impl RuntimeError {
     pub fn new(what: impl Into<String>, why: impl Into<String>) -> Self {
         Self {
             what: what.into(),
-            why: replab_model::vocabulary::text::without_os_error_code(&why.into()),
+            why: replab_data::text::without_os_error_code(&why.into()),
             hint: None,
         }
     }

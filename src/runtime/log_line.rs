@@ -1,7 +1,7 @@
 //! Parses the lines of a PostgreSQL server log, whatever its `log_line_prefix` is.
 
-use replab_model::cluster::nodes::sample::{LogLine, LogOrigin, ServerProcess};
-use replab_model::escape_control_chars;
+use replab_data::escape_control_chars;
+use replab_data::nodes::sample::{LogLine, LogOrigin, ServerProcess};
 
 /// Longer lines are cut: the server may log whole statements.
 const LINE_CHARS: usize = 4 * 1024;

@@ -6,9 +6,9 @@
 use std::fmt::Debug;
 use std::net::SocketAddr;
 
-use replab_model::NodeName;
-use replab_model::cluster::nodes::sample::{LogLine, NodeState};
-use replab_model::cluster::patroni::{Service, ServiceState};
+use replab_data::NodeName;
+use replab_data::nodes::sample::{LogLine, NodeState};
+use replab_data::patroni::{Service, ServiceState};
 use replab_relay::{DialTarget, RelaySite};
 use tokio::sync::mpsc;
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use replab_model::NodeName;
+use replab_data::NodeName;
 
 use super::{Nodes, Result};
 

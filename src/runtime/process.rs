@@ -10,19 +10,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-pub use cpu_limit::is_supported as supports_cpu_limits;
 use directories::{DirLock, LabFile};
 use node::ProcessNode;
 use os_user::OsUser;
-pub use programs::{Programs, how_to_install, libraries_of_unpacked, library_path_env, program_environment};
-use replab_model::NodeName;
-use replab_model::vocabulary::text::escape_keeping_newlines;
-pub use services::Services;
+use replab_data::text::escape_keeping_newlines;
+use replab_data::{NodeName, lock_ignoring_poison};
 use tokio::sync::mpsc;
 
 use crate::events::EventSender;
 use crate::ports::Ports;
-use crate::{Dirs, Owner, Result, RuntimeError, RuntimeEvent, lock_ignoring_poison};
+use crate::{Dirs, Owner, Result, RuntimeError, RuntimeEvent};
+
+pub use cpu_limit::is_supported as supports_cpu_limits;
+pub use programs::{Programs, how_to_install, libraries_of_unpacked, library_path_env, program_environment};
+pub use services::Services;
 
 pub mod clean;
 mod copy;

@@ -6,7 +6,7 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use replab_model::NodeName;
+use replab_data::NodeName;
 use replab_pg::files::{NodeFile, NodePath, TemplateSpec};
 use replab_pg::programs::NodeJob;
 

@@ -1,8 +1,8 @@
 //! A shell on a node, as all runtimes provide it: what is asked for, and the streams of one that runs. `shell.sh` sets
 //! up its environment.
 
-use replab_model::NodeName;
-use replab_model::vocabulary::text::shell_quote;
+use replab_data::NodeName;
+use replab_data::text::shell_quote;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 

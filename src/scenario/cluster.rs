@@ -1,8 +1,8 @@
 //! Turns a file's tree into a topology: nodes with their groups, regions with their distances.
 
-use replab_model::NodeName;
-use replab_model::cluster::nodes::topology::{Distance, MAX_STANDBYS, NodePlan, RegionName, Subscription, Topology};
-use replab_model::cluster::patroni::PatroniPlan;
+use replab_data::NodeName;
+use replab_data::nodes::topology::{Distance, MAX_STANDBYS, NodePlan, RegionName, Subscription, Topology};
+use replab_data::patroni::PatroniPlan;
 
 use crate::table::{self, Span, SpannedText, TomlTable};
 use crate::tree::FileReader;

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use replab_model::vocabulary::text::{shell_quote_if_needed, toml_file_stem};
+use replab_data::text::{shell_quote_if_needed, toml_file_stem};
 
 use crate::{Consent, Diagnostics, Edition, LoadError, Scenario};
 

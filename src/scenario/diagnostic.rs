@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::Range;
 
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
-use replab_model::vocabulary::text::{count_with_noun, is_terminal_control_char};
+use replab_data::text::{count_with_noun, is_terminal_control_char};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {

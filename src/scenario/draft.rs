@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::NodeName;
-use replab_model::cluster::command::{Command, Rate, Sql};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::{Distance, NodePlan, Subscription, Topology};
-use replab_model::vocabulary::text::joined;
-use replab_model::vocabulary::units::{TIMES, format_exact};
+use replab_cluster::command::Command;
+use replab_data::NodeName;
+use replab_data::action::Sql;
+use replab_data::nodes::topology::{Distance, NodePlan, Subscription, Topology};
+use replab_data::settings::is_setting_allowed;
+use replab_data::text::joined;
+use replab_data::units::{TIMES, format_exact};
+use replab_data::work::writer::{Rate, WriterPlan};
 
-use crate::{Consent, Edition, Severity, file, settings};
+use crate::{Consent, Edition, Severity, file};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum DraftStep {
@@ -145,7 +147,7 @@ impl Draft {
             .topology
             .settings
             .iter()
-            .filter(|(name, _)| settings::is_setting_allowed(name));
+            .filter(|(name, _)| is_setting_allowed(name));
         let settings: String = settings
             .map(|(name, value)| format!("{} = {}\n", toml_key(name), quote_toml_string(value)))
             .collect();

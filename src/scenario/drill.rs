@@ -1,7 +1,7 @@
 //! Drills: lessons with `[[variant]]` tables. Each variant gives the lesson's one task another cause, and a play draws
 //! one of them by its seed.
 
-use replab_model::lessons::script::{HighlightTarget, QuizQuestion, ScreenPart, ShortestRepair, Step, StepKind};
+use replab_lesson::script::{HighlightTarget, QuizQuestion, ScreenPart, ShortestRepair, Step, StepKind};
 
 use crate::markdown::{self, remove_common_indentation};
 use crate::steps::default_step_name;

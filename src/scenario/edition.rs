@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::iter::once;
 use std::mem::take;
 
-use replab_model::POSTGRES;
-use replab_model::lessons::script::{Step, StepKind};
+use replab_data::POSTGRES;
+use replab_lesson::script::{Step, StepKind};
 
 use crate::drill::TaskAdditions;
 use crate::fields::SOLUTIONS_MAX;

@@ -2,12 +2,12 @@
 
 use std::ptr;
 
-use replab_model::cluster::command::{Command, Synonyms, closest_spelling, meanings_of};
-use replab_model::vocabulary::text::joined;
+use replab_cluster::command::{Command, Synonyms, closest_spelling, meanings_of};
+use replab_data::settings::is_setting_allowed;
+use replab_data::text::joined;
 use toml::de::{DeTable, DeValue};
 
 use crate::fields::{CLUSTER, Field, FieldKind, LESSON, STEP, TableSchema, WRITER};
-use crate::settings::is_setting_allowed;
 
 /// The first meaning that the table has as a field counts.
 const FIELD_SYNONYMS: &Synonyms = &[

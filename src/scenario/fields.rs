@@ -1,7 +1,7 @@
 //! Every field of the format: what it holds, and what it belongs to. The reader, the JSON schema and the documents are
 //! generated from these tables.
 
-use replab_model::vocabulary::terms::CommitLevel;
+use replab_data::terms::CommitLevel;
 
 pub mod course;
 

@@ -3,18 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use replab_model::cluster::command::{Rate, SettingContext};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::script::{Drill, Script, Step};
+use replab_cluster::command::SettingContext;
+use replab_data::nodes::topology::Topology;
+use replab_data::settings::is_setting_allowed;
+use replab_data::work::writer::{Rate, WriterPlan};
+use replab_lesson::script::{Drill, Script, Step};
 
 use crate::drill::{self, TaskAdditions};
 use crate::edition::{self, Edition};
 use crate::table::{SpannedText, TomlTable, scalar_as_setting_text, span_without_quotes};
 use crate::tree::FileReader;
-use crate::vars::Vars;
+use crate::vars::{self, Vars};
 use crate::{
-    Consent, Diagnostics, Scenario, cluster, fields, flow, is_trusted, markdown, recipes, settings, student_copy, vars,
+    Consent, Diagnostics, Scenario, cluster, fields, flow, is_trusted, markdown, recipes, settings, student_copy,
 };
 
 /// Reads a lesson with the steps of this edition; None if there is an error. The diagnostics cover the steps of all
@@ -250,7 +251,7 @@ fn add_settings_to_topology(reader: &mut FileReader<'_>, file: &TomlTable<'_>, t
         let Some(value) = scalar_as_setting_text(value.get_ref()) else {
             continue;
         };
-        if reader.is_error_limit_reached() && !settings::is_setting_allowed(name) {
+        if reader.is_error_limit_reached() && !is_setting_allowed(name) {
             reader.count_omitted_diagnostic();
         } else if let Err(why) = settings::check_name(name, reader.allows_shell) {
             reader.error(key.span(), why);

@@ -11,12 +11,14 @@ use std::ops::Range;
 
 use commit_setup::CommitSetup;
 use dry_run::DryRun;
-use replab_model::NodeName;
-use replab_model::cluster::command::{Command, Sql, closest_spelling};
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::commands::routing::SEVERAL_PRIMARIES;
-use replab_model::lessons::condition::Condition;
-use replab_model::lessons::script::{Experiment, FaultTest, Feedback, HighlightTarget, SCREEN_PARTS, Step, StepKind};
+use replab_cluster::command::{Command, closest_spelling};
+use replab_control::commands::routing::SEVERAL_PRIMARIES;
+use replab_data::NodeName;
+use replab_data::action::Sql;
+use replab_data::experiment::Experiment;
+use replab_data::nodes::topology::Topology;
+use replab_lesson::condition::Condition;
+use replab_lesson::script::{FaultTest, Feedback, HighlightTarget, SCREEN_PARTS, Step, StepKind};
 
 use crate::fields::LESSON;
 use crate::spanned::{NodeRef, SpannedStep};

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use replab_model::cluster::command::closest_spelling;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::script::Script;
+use replab_cluster::command::closest_spelling;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
+use replab_lesson::script::Script;
 
 mod characters;
 mod cluster;
@@ -42,7 +42,6 @@ pub use diagnostic::{Diagnostic, Diagnostics, Severity};
 pub use edition::Edition;
 pub use revision::revision_between;
 pub use schema::lesson_json_schema;
-pub use settings::is_setting_allowed;
 pub use start_point::step_to_start_at;
 pub use student_copy::StudentCopy;
 

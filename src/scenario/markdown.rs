@@ -1,7 +1,7 @@
 //! The Markdown of lessons, as both the screen and the pages read it: CommonMark with tables.
 
 use pulldown_cmark::{CodeBlockKind, Event, LinkType, Options, Parser, Tag};
-use replab_model::vocabulary::text::is_terminal_control_char;
+use replab_data::text::is_terminal_control_char;
 
 use crate::table::TomlTable;
 use crate::tree::FileReader;

@@ -3,9 +3,9 @@
 
 use std::sync::LazyLock;
 
-use replab_model::cluster::command::closest_spelling;
-use replab_model::lessons::script::{RECIPE_HEADING, Script, Step, StepKind};
-use replab_model::vocabulary::text::joined;
+use replab_cluster::command::closest_spelling;
+use replab_data::text::joined;
+use replab_lesson::script::{RECIPE_HEADING, Script, Step, StepKind};
 
 use crate::fields;
 use crate::markdown::remove_common_indentation;

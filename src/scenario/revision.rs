@@ -1,6 +1,6 @@
 //! Compares two versions of a lesson, to find where each step has moved.
 
-use replab_model::lessons::script::{Revision, Script, Step};
+use replab_lesson::script::{Revision, Script, Step};
 use similar::{Algorithm, DiffTag, capture_diff_slices};
 
 /// The revision that turns the lesson that is playing into the `saved` one. None if nothing has changed.

@@ -1,7 +1,7 @@
 //! Steps with their positions in the file, for diagnostics.
 
-use replab_model::cluster::command::closest_spelling;
-use replab_model::lessons::script::{HighlightTarget, SCREEN_PARTS, Step};
+use replab_cluster::command::closest_spelling;
+use replab_lesson::script::{HighlightTarget, SCREEN_PARTS, Step};
 
 use crate::table::Span;
 

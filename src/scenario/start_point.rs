@@ -1,7 +1,7 @@
 //! Where `--from` starts a lesson.
 
-use replab_model::lessons::script::Script;
-use replab_model::vocabulary::text::{joined, quote_input};
+use replab_data::text::{joined, quote_input};
+use replab_lesson::script::Script;
 
 /// The step for a text's number, as in "7" or "text 7", or for a chapter, as in "chapter 2" or a part of its name.
 pub fn step_to_start_at(script: &Script, wanted: &str) -> Result<usize, String> {

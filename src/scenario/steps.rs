@@ -2,11 +2,12 @@
 
 use std::str::FromStr;
 
-use replab_model::NodeName;
-use replab_model::cluster::command::{Command, SettingContext, ShellLine, Sql};
-use replab_model::cluster::nodes::sql_sessions::SESSION_NAME_RULE;
-use replab_model::lessons::script::{ExpectedResult, LessonQuery, QuizQuestion, Step, StepKind};
-use replab_model::vocabulary::text::joined;
+use replab_cluster::command::{Command, SettingContext, ShellLine};
+use replab_cluster::nodes::sql_sessions::SESSION_NAME_RULE;
+use replab_data::NodeName;
+use replab_data::action::Sql;
+use replab_data::text::joined;
+use replab_lesson::script::{ExpectedResult, LessonQuery, QuizQuestion, Step, StepKind};
 use toml::de::DeValue;
 
 use crate::field_errors::USE_PAUSE;

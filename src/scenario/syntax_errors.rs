@@ -1,6 +1,6 @@
 //! Explains common TOML mistakes in terms of the file's headings and fields.
 
-use replab_model::vocabulary::text::clip_chars;
+use replab_data::text::clip_chars;
 use toml::de::DeTable;
 
 use crate::field_errors::intended_field;

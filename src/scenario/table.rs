@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use replab_model::vocabulary::durations::parse_micros;
+use replab_data::durations::parse_micros;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 

@@ -4,9 +4,8 @@
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
-use replab_model::NodeName;
-use replab_model::escape_control_chars;
-use replab_model::vocabulary::text::{clip_chars, is_terminal_control_char};
+use replab_data::text::{clip_chars, is_terminal_control_char};
+use replab_data::{NodeName, escape_control_chars};
 use toml::de::{DeTable, DeValue};
 
 use crate::characters::{self, KEEP_BACKSLASHES};

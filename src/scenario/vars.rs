@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use replab_model::cluster::command::closest_spelling;
+use replab_cluster::command::closest_spelling;
 
 use crate::table::{SpannedText, TomlTable};
 use crate::tree::FileReader;

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::lessons::script::{QuizQuestion, Script, StepKind};
-use replab_model::vocabulary::text::{count_with_noun, escape_control_chars, joined, singular_or_plural};
+use replab_data::escape_control_chars;
+use replab_data::text::{count_with_noun, joined, singular_or_plural};
+use replab_lesson::script::{QuizQuestion, Script, StepKind};
 use replab_scenario::markdown::plain_text;
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,9 @@
 //! What a key, a click or the wheel means here and now. Pure: changes the view, and returns what the app has to do.
 
-use replab_model::cluster::journal::Tone;
-use replab_model::cluster::messages::Playback;
-use replab_model::{Lab, LabModel, LabStage};
+use replab_cluster::LabStage;
+use replab_data::tone::Tone;
+use replab_lab::{Lab, LabModel};
+use replab_lesson::playback::Playback;
 
 use crate::input::bindings::binding::{KeyBinding, KeyHandler, PANELS_ARE_HIDDEN};
 use crate::input::bindings::next_steps::node_for_keys;

@@ -6,8 +6,9 @@ use ratatui::Frame;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Color;
-use replab_model::lessons::script::HighlightTarget;
-use replab_model::{Lab, LabModel, LabStage};
+use replab_cluster::LabStage;
+use replab_lab::{Lab, LabModel};
+use replab_lesson::script::HighlightTarget;
 
 use crate::panels::{
     commits, comparison, console, graphs, journal, lesson, patroni, reads, replication, rule_text, slots, timeline,

@@ -1,6 +1,6 @@
 //! Which lesson `N` opens.
 
-use replab_model::lessons::script::Script;
+use replab_lesson::script::Script;
 use replab_scenario::course::{BUILT_IN, Course};
 
 use crate::View;

@@ -12,7 +12,7 @@
 //! 4. The panel automatically gets a tab at every screen size. It may have only 44 columns next to the cluster, and has
 //!    46 on a phone. If it needs 80 columns and 10 lines, list it in `is_diagram`. To give it its own pane on a tall
 //!    screen, edit `src/ui/screen/layout/sandbox.rs`.
-//! 5. To let lessons highlight it, add a `ScreenPart` in `src/model/lessons/script/highlight.rs`, and map it to the
+//! 5. To let lessons highlight it, add a `ScreenPart` in `src/lesson/script/highlight.rs`, and map it to the
 //!    panel in `src/ui/view.rs`.
 //! 6. Add a snapshot test in `tests/model/screens.rs`, with a model from `tests/support/models/`. It must be readable
 //!    at 80x24.

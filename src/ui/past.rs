@@ -5,7 +5,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::text::{Line, Span};
-use replab_model::Stamp;
+use replab_data::Stamp;
 
 use crate::input::bindings::binding::{KeyBinding, KeyCategory, KeyHandler};
 use crate::input::keys::Key::{self, Char as C};

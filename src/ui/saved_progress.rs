@@ -1,8 +1,8 @@
 //! Tells the learner how much of a lesson is saved, when they quit it and when they reach its end.
 
-use replab_model::Stamp;
-use replab_model::lessons::script::{Script, StepKind};
-use replab_model::vocabulary::text::{count_with_noun, joined};
+use replab_data::Stamp;
+use replab_data::text::{count_with_noun, joined};
+use replab_lesson::script::{Script, StepKind};
 use replab_report::learner::LearnerReport;
 
 use crate::view::View;

@@ -1,7 +1,7 @@
 //! The start screen: a few choices, and the lists behind them. It has a small model and keys of its own.
 
-use replab_model::cluster::journal::Tone;
-use replab_model::cluster::nodes::topology::Topology;
+use replab_data::nodes::topology::Topology;
+use replab_data::tone::Tone;
 use replab_scenario::course::Stage;
 
 use crate::windows::input_line::InputLine;

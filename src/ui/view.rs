@@ -6,11 +6,13 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use ratatui::buffer::Buffer;
-use replab_model::cluster::incident::IncidentLog;
-use replab_model::cluster::journal::Tone;
-use replab_model::lessons::condition::{Condition, Metric, QuantityValue};
-use replab_model::lessons::script::{HighlightTarget, ScreenPart, Script};
-use replab_model::{Lab, LabModel, Node, NodeName, Stamp};
+use replab_cluster::Node;
+use replab_cluster::incident::IncidentLog;
+use replab_data::tone::Tone;
+use replab_data::{NodeName, Stamp};
+use replab_lab::{Lab, LabModel};
+use replab_lesson::condition::{Condition, Metric, QuantityValue};
+use replab_lesson::script::{HighlightTarget, ScreenPart, Script};
 
 use crate::class::agenda::Agenda;
 use crate::class::{ClassStatus, Schedule};

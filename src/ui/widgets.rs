@@ -8,8 +8,8 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, BorderType, Widget};
-use replab_model::Stamp;
-use replab_model::cluster::journal::Tone;
+use replab_data::Stamp;
+use replab_data::tone::Tone;
 
 use crate::input::keys::Key;
 use crate::text::prose;

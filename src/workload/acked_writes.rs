@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
 
-use replab_model::{WriteId, lock_ignoring_poison};
+use replab_data::{WriteId, lock_ignoring_poison};
 
 /// How many acknowledgements are kept for each client. Above that, every second one of the older half is dropped, but
 /// never the first.

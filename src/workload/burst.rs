@@ -4,9 +4,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
-use replab_model::cluster::work::burst::Burst;
-use replab_model::cluster::work::ledger::Ack;
-use replab_model::{WriteId, lock_ignoring_poison};
+use replab_data::work::write_ids::Ack;
+use replab_data::work::writer::Burst;
+use replab_data::{WriteId, lock_ignoring_poison};
 
 #[derive(Debug, Default)]
 pub(super) struct BurstCounter {

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use futures_util::future::OptionFuture;
-use replab_model::WriteId;
-use replab_model::cluster::primaries::row_changes::WriteMix;
-use replab_model::cluster::work::ledger::Ack;
-use replab_model::vocabulary::terms::CommitLevel;
+use replab_data::WriteId;
+use replab_data::primaries::row_changes::WriteMix;
+use replab_data::terms::CommitLevel;
+use replab_data::work::write_ids::Ack;
 use replab_pg::overload::timeout;
 use replab_pg::{Classifier, Insert, Wire, WireError};
 use tokio::sync::watch;
@@ -389,7 +389,7 @@ impl WriterClient {
 
 #[cfg(test)]
 mod tests {
-    use replab_model::cluster::work::ledger::IdRange;
+    use replab_data::work::write_ids::IdRange;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::{TcpListener, TcpStream};
 

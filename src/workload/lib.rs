@@ -33,19 +33,20 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-pub use acked_writes::AckedWrites;
-pub use messages::{build_read_plan, plan, spawn_read_metrics_forwarder, spawn_write_event_forwarder};
-pub use pending_writes::Latency;
-pub use readers::{ReadPlan, ReaderPool};
-use replab_model::WriteId;
-use replab_model::cluster::primaries::row_changes::WriteMix;
-use replab_model::cluster::work::burst::Burst;
-use replab_model::cluster::work::ledger::{Ack, IdRange};
-use replab_model::vocabulary::terms::CommitLevel;
+use replab_data::WriteId;
+use replab_data::primaries::row_changes::WriteMix;
+use replab_data::terms::CommitLevel;
+use replab_data::work::write_ids::{Ack, IdRange};
+use replab_data::work::writer::Burst;
 use replab_pg::Secret;
 use shared::WriterState;
 use thread::ClientThread;
 use tokio::sync::mpsc;
+
+pub use acked_writes::AckedWrites;
+pub use messages::{build_read_plan, plan, spawn_read_metrics_forwarder, spawn_write_event_forwarder};
+pub use pending_writes::Latency;
+pub use readers::{ReadPlan, ReaderPool};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct WriterConfig {

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::messages::{self, Event, InFlight, WriterPulse};
-use replab_model::cluster::work::burst::Burst;
-use replab_model::cluster::work::ledger::Ack;
-use replab_model::cluster::work::readers::{ReadPulse, ReadTargets};
-use replab_model::{NodeName, WriteId};
+use replab_data::event::Event;
+use replab_data::work::reads::{ReadPulse, ReadTargets};
+use replab_data::work::write_ids::Ack;
+use replab_data::work::writer::{Burst, InFlight, Rate, WriterPlan, WriterPulse};
+use replab_data::{NodeName, WriteId};
 use replab_observe::skipping_interval;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -22,7 +21,7 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 const CHANNEL_CAPACITY: usize = 64;
 
 /// The model's plan, with the target's current address.
-pub fn plan(plan: &messages::WriterPlan, target: Option<SocketAddr>) -> WriterConfig {
+pub fn plan(plan: &WriterPlan, target: Option<SocketAddr>) -> WriterConfig {
     let rate = match plan.rate {
         Rate::Max => None,
         Rate::PerSecond(n) => Some(f64::from(n)),

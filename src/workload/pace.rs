@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use replab_model::lock_ignoring_poison;
+use replab_data::lock_ignoring_poison;
 
 use super::WriterConfig;
 use crate::burst::BurstCounter;

@@ -6,9 +6,9 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use replab_model::cluster::work::ledger::{Ack, IdRange};
-use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::{WriteId, lock_ignoring_poison};
+use replab_data::terms::CommitLevel;
+use replab_data::work::write_ids::{Ack, IdRange};
+use replab_data::{WriteId, lock_ignoring_poison};
 use tokio::sync::Notify;
 
 use crate::{ClientState, WriterEvent};

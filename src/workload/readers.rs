@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use replab_model::cluster::work::readers::{ReadPulse, ReadStats};
-use replab_model::{NodeName, lock_ignoring_poison};
+use replab_data::work::reads::{ReadPulse, ReadStats};
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_observe::skipping_interval;
 use replab_pg::{Secret, Wire, WireError};
 use tokio::sync::{mpsc, watch};

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use replab_model::cluster::network::links::DirectionFaults;
+use replab_data::network::links::DirectionFaults;
 use replab_recording::{RecordingIndex, shipped};
 use replab_relay::{DialTarget, ListenAddress, Relay, RelayFaults};
 use replab_runtime::install::find_in_path;

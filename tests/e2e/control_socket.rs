@@ -11,7 +11,7 @@ use std::process::{Output, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use replab_model::cluster::command::Command;
+use replab_cluster::command::Command;
 use replab_ui::class::notes::Notes;
 use rustix::process::Signal;
 

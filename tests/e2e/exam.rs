@@ -2,8 +2,8 @@
 
 use std::process::{Command, Stdio};
 
+use replab_data::work::exam::Grade;
 use replab_exam::ExamReport;
-use replab_model::cluster::work::exam::Grade;
 use rustix::process::Signal;
 
 use crate::support::env::{Backend, TestEnv};

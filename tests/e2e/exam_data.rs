@@ -1,7 +1,7 @@
 //! `replab exam` with programs whose result only the data shows. Where it can, each program notes what plain SQL says.
 
+use replab_data::work::exam::Grade;
 use replab_exam::{ExamReport, TrialReport};
-use replab_model::cluster::work::exam::Grade;
 
 use super::exam::{exam, read};
 use crate::support::env::{Backend, TestEnv};

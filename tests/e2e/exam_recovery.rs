@@ -1,6 +1,6 @@
 //! `replab exam` with programs of which only a part recovers, and the advice that they get.
 
-use replab_model::cluster::work::exam::Grade;
+use replab_data::work::exam::Grade;
 
 use super::exam::{exam, read};
 use super::exam_data::{PSQL, only_trial};

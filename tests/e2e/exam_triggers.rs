@@ -1,6 +1,6 @@
 //! Statements that are valid on a plain server must succeed under the exam's triggers, too.
 
-use replab_model::cluster::work::exam::Grade;
+use replab_data::work::exam::Grade;
 
 use super::exam_data::only_trial;
 use crate::support::env::{Backend, TestEnv};

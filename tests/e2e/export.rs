@@ -5,9 +5,9 @@ use std::process::{Command, Output};
 
 use ratatui::buffer::Buffer;
 use replab::app::playhead::playback_status_at;
-use replab_model::Stamp;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
+use replab_data::Stamp;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
 use replab_recording::{RecordingIndex, RecordingPlayer};
 use replab_report::{EXTENSIONS, Report};
 use replab_ui::past::NORMAL_SPEED;

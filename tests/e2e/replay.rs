@@ -4,11 +4,12 @@
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output, Stdio};
 
-use replab_model::Stamp;
-use replab_model::cluster::messages::{LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::script::StepKind;
-use replab_model::vocabulary::ids::OpId;
+use replab_data::nodes::topology::Topology;
+use replab_data::outcome::{OpOutcome, OpOutput, Platform};
+use replab_data::work::writer::WriterPlan;
+use replab_data::{OpId, Stamp};
+use replab_lab::messages::{LabConfig, Msg};
+use replab_lesson::script::StepKind;
 use replab_recording::{ChainLink, FORMAT, Header, RecordingChunk, encode_header};
 
 use crate::support::env::{Backend, TestEnv};
@@ -195,7 +196,7 @@ fn hostile() -> Vec<Vec<u8>> {
         OpId(0),
         OpOutcome {
             result: Ok(up),
-            steps: vec![replab_model::ExactStep::Note(hostile.into())],
+            steps: vec![replab_data::ExactStep::Note(hostile.into())],
         },
     );
 

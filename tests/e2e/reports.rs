@@ -2,14 +2,17 @@
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
+use replab_cluster::LogEntry;
+use replab_cluster::fault_log::FaultSpan;
+use replab_cluster::journal::Actor;
+use replab_cluster::work::history::{ChartPoint, StandbyLag};
+use replab_cluster::work::verdict::{Verdict, Verification};
+use replab_data::Stamp;
+use replab_data::nodes::sample::LogLine;
+use replab_data::tone::Tone;
 use replab_exam::{ExamReport, TrialReport};
-use replab_model::cluster::fault_log::FaultSpan;
-use replab_model::cluster::journal::{Actor, Tone};
-use replab_model::cluster::nodes::sample::LogLine;
-use replab_model::cluster::work::history::{ChartPoint, StandbyLag};
-use replab_model::cluster::work::verdict::{Verdict, Verification};
-use replab_model::lessons::script::{QuizQuestion, Script, Step, StepKind, StepResult};
-use replab_model::{Lab, LogEntry, Stamp};
+use replab_lab::Lab;
+use replab_lesson::script::{QuizQuestion, Script, Step, StepKind, StepResult};
 use replab_report::chaos::{ActionReport, ChaosReport, RoundReport};
 use replab_report::exam::render_exam_report;
 use replab_report::{EXTENSIONS, Report, ReportFormat};

@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
-use replab_model::cluster::command::ShellLine;
+use replab_cluster::command::ShellLine;
 use rustix::process::Signal;
 
 use crate::support::background::BackgroundLab;

@@ -3,10 +3,10 @@
 use std::fs;
 use std::process::Output;
 
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::script::{Script, StepKind};
+use replab_cluster::command::CommandOrigin;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
+use replab_lesson::script::{Script, StepKind};
 use replab_recording::RecordingIndex;
 
 use crate::support::browser::{Browser, has_chromium};

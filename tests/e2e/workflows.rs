@@ -6,17 +6,16 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 use std::process::Command;
 
-use replab_model::cluster::messages::Msg;
-use replab_model::lessons::script::{Script, Step, StepKind};
-use replab_model::{Lab, update};
+use replab_lab::messages::Msg;
+use replab_lab::{Lab, update};
+use replab_lesson::script::{Script, Step, StepKind};
 use replab_recording::read_header;
 use replab_report::Report;
 use replab_scenario::course::BUILT_IN;
 use replab_scenario::{Edition, SHIPPED};
 
 use crate::support::env::{Backend, TestEnv};
-use crate::support::recordings;
-use crate::support::recordings::messages;
+use crate::support::recordings::{self, messages};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 

@@ -6,8 +6,12 @@ use std::path::{Path, PathBuf};
 use crate::ROOT;
 
 /// The crates that use no clock, threads, processes or network.
-const PURE_CRATES: [&str; 8] = [
-    "model",
+const PURE_CRATES: [&str; 12] = [
+    "data",
+    "cluster",
+    "control",
+    "lesson",
+    "lab",
     "scenario",
     "recording",
     "exam",
@@ -137,7 +141,7 @@ fn existing_nodes_are_only_started_by_launch() {
 /// A wildcard pattern would silently ignore a new command, so the guide names every file that has one elsewhere.
 #[test]
 fn only_the_commands_module_matches_on_commands() {
-    let modules = ["model/cluster/command", "model/commands"];
+    let modules = ["cluster/command", "control/commands"];
     let guide = include_str!("../../docs/CONTRIBUTING.md");
     let (_, recipe) = guide.split_once("## Add a command").unwrap();
     let (recipe, _) = recipe.split_once("\n## ").unwrap();
@@ -184,7 +188,7 @@ fn command_patterns_are_told_from_expressions() {
 
 /// The rest of each line at which a pattern names a variant of `Command` or of one of its families.
 fn command_patterns(code: &str) -> Vec<&str> {
-    let families = include_str!("../../src/model/cluster/command.rs");
+    let families = include_str!("../../src/cluster/command.rs");
     let is_name_part = |c: char| c.is_alphanumeric() || c == '_';
 
     let mut found = Vec::new();
@@ -240,7 +244,7 @@ fn after_brackets(text: &str) -> Option<&str> {
 /// Lessons name panels in italics (*Replication*) and keys in backticks.
 #[test]
 fn lessons_name_panels_and_keys_that_exist() {
-    use replab_model::lessons::script::StepKind;
+    use replab_lesson::script::StepKind;
     use replab_ui::input::bindings::TABLE;
     use replab_ui::input::keys::Key;
     let panels: Vec<&str> = replab_ui::view::Panel::ALL
@@ -290,7 +294,7 @@ fn lessons_name_panels_and_keys_that_exist() {
 
 #[test]
 fn sql_is_only_in_pg() {
-    let modules = ["model", "ui", "scenario"];
+    let modules = ["data", "cluster", "control", "lesson", "lab", "ui", "scenario"];
     for path in sources().iter().filter(|p| !modules.contains(&top_module(p).as_str())) {
         if top_module(path) == "pg" {
             continue;
@@ -332,13 +336,13 @@ fn docs_list_every_command_quantity_field_and_key() {
     let page = "docs/reference/scenario-format.md";
     let row = |name: &str, help: &str| format!("| `{}` | {help} |\n", name.trim().replace('|', "\\|"));
     let commands =
-        replab_model::cluster::command::all_command_specs().map(|c| row(&format!("{} {}", c.verb, c.usage), c.help));
+        replab_cluster::command::all_command_specs().map(|c| row(&format!("{} {}", c.verb, c.usage), c.help));
     assert_table(
         "docs/reference/lab-commands.md",
         "| `sync off",
         &commands.collect::<String>(),
     );
-    let quantities = replab_model::lessons::condition::QUANTITIES.iter().map(|q| {
+    let quantities = replab_lesson::condition::QUANTITIES.iter().map(|q| {
         row(
             &q.of
                 .placeholder_name()
@@ -379,7 +383,7 @@ fn docs_list_every_command_quantity_field_and_key() {
 
 #[test]
 fn docs_list_every_symptom() {
-    use replab_model::cluster::symptom::{Level, Question, Symptom};
+    use replab_cluster::symptom::{Level, Question, Symptom};
     let of_level = |level| Symptom::ALL.into_iter().filter(move |symptom| symptom.level() == level);
 
     let questions = Question::ALL.map(|question| {
@@ -411,7 +415,7 @@ fn docs_list_every_symptom() {
     }
 }
 
-/// A file or folder in backticks, by the end of its path: `relay/faults.rs`, `model/commands/`.
+/// A file or folder in backticks, by the end of its path: `relay/faults.rs`, `control/commands/`.
 #[test]
 fn docs_name_files_that_exist() {
     let root = Path::new(ROOT);

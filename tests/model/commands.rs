@@ -1,7 +1,7 @@
 //! Commands as text: round trips, and error messages for typos.
 
 use proptest::prelude::*;
-use replab_model::cluster::command::{Command, ParseCommandError, all_command_specs};
+use replab_cluster::command::{Command, ParseCommandError, all_command_specs};
 
 /// One example of every row; a verb without one fails the test below.
 const EXAMPLES: &[&str] = &[

@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use replab_model::cluster::command::Command;
-use replab_model::cluster::messages::Msg;
-use replab_model::cluster::work::exam::{Grade, Trial};
-use replab_model::cluster::work::shop::ShopActivity;
-use replab_model::commands::by_hand::by_hand;
-use replab_model::lessons::script::{Script, Step, StepKind, StepProgress, StepResult};
-use replab_model::{Lab, update};
+use replab_cluster::command::Command;
+use replab_control::commands::by_hand::by_hand;
+use replab_data::work::exam::{Grade, Trial};
+use replab_data::work::shop::ShopActivity;
+use replab_lab::messages::Msg;
+use replab_lab::{Lab, update};
+use replab_lesson::script::{Script, Step, StepKind, StepProgress, StepResult};
 use replab_scenario::SHIPPED;
 use replab_scenario::recipes::SHIPPED_RECIPES;
 use replab_ui::input::keys::Key;
@@ -403,11 +403,11 @@ fn patronis_switchover_is_not_the_learners_mistake() {
             lab.edit_lesson(|script| {
                 script.interactive = true;
                 script.learner_acted = true;
-                script.progress = replab_model::lessons::script::StepProgress::AwaitingLearner(now);
+                script.progress = replab_lesson::script::StepProgress::AwaitingLearner(now);
             });
         }
         assert_eq!(lab.script().unwrap().mistake, None);
-        has_seen_stop |= lab.first_group().nodes.iter().any(replab_model::Node::is_down);
+        has_seen_stop |= lab.first_group().nodes.iter().any(replab_cluster::Node::is_down);
     }
     assert!(has_seen_stop);
 }

@@ -97,7 +97,7 @@ fn file_using_every_feature_is_valid() {
         .script
         .steps
         .iter()
-        .map(replab_model::lessons::script::Step::kind_name)
+        .map(replab_lesson::script::Step::kind_name)
         .collect();
 
     assert_eq!(

@@ -1,10 +1,12 @@
 //! Drills without servers: their files, what the screen hides, student's copies, and the variants of the built-in ones.
 
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::decisions::step_record::Solver;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_cluster::command::CommandOrigin;
+use replab_cluster::decisions::step_record::Solver;
+use replab_cluster::journal::EntryKind;
+use replab_data::tone::Tone;
+use replab_lab::messages::Msg;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::{Script, Step, StepKind};
 use replab_scenario::{Consent, Edition, SHIPPED, StudentCopy};
 use replab_ui::input::keys::{Intent, Key};
 

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use ratatui::buffer::Cell;
-use replab_model::Lab;
-use replab_model::cluster::command::ShellLine;
-use replab_model::lessons::script::{HighlightTarget, Jump, Script, Step, StepKind};
+use replab_cluster::command::ShellLine;
+use replab_lab::Lab;
+use replab_lesson::script::{HighlightTarget, Jump, Script, Step, StepKind};
 use replab_scenario::SHIPPED;
 use replab_scenario::course::BUILT_IN;
 use replab_ui::input::keys::Key;

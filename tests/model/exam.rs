@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
+use replab_cluster::command::Command;
+use replab_control::commands::admit::check_admission;
+use replab_data::work::exam::{DEFAULT_TRIAL_COUNT, Grade, TRIALS, Trial};
 use replab_exam::changes::{Operation, RowChanges};
 use replab_exam::commits::{Answer, History, SentTransaction};
 use replab_exam::evidence::{Evidence, Takeover};
 use replab_exam::{Transaction, TrialReport, WireEvent, WriteEffect, WriteStatement, plan_trials_with_pauses};
-use replab_model::cluster::command::Command;
-use replab_model::cluster::work::exam::{DEFAULT_TRIAL_COUNT, Grade, TRIALS, Trial};
-use replab_model::commands::admit::check_admission;
 use replab_pg::conversation::ProtocolTracker;
 
 /// The notices of the exam's triggers: a statement has inserted into t, and its transaction commits.

@@ -1,9 +1,9 @@
 //! The first stage of the core path is short, and lets the learner decide.
 
-use replab_model::Lab;
-use replab_model::cluster::command::{Command, ShellLine};
-use replab_model::commands::by_hand::by_hand;
-use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_cluster::command::{Command, ShellLine};
+use replab_control::commands::by_hand::by_hand;
+use replab_lab::Lab;
+use replab_lesson::script::{Script, Step, StepKind};
 use replab_scenario::course::BUILT_IN;
 use replab_scenario::released;
 

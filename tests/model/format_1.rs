@@ -6,11 +6,13 @@ use std::io::Write as _;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use replab_model::cluster::command::Command;
-use replab_model::cluster::journal::Actor;
-use replab_model::cluster::messages::{Effect, Msg};
-use replab_model::cluster::work::verdict::Verdict;
-use replab_model::{ExactStep, Lab, Stamp, update};
+use replab_cluster::command::Command;
+use replab_cluster::effect::Effect;
+use replab_cluster::journal::Actor;
+use replab_cluster::work::verdict::Verdict;
+use replab_data::{ExactStep, Stamp};
+use replab_lab::messages::Msg;
+use replab_lab::{Lab, update};
 use replab_recording::RecordingIndex;
 
 use crate::support::recordings::messages;

@@ -1,13 +1,16 @@
 //! A lab of two independent groups, each with its own primary, rule, clients and ledger.
 
 use insta::assert_snapshot;
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::{Effect, Msg};
-use replab_model::cluster::nodes::sample::{NodeState, Role, Sample};
-use replab_model::cluster::nodes::topology::{NodePlan, Topology};
-use replab_model::cluster::work::ledger::{Ack, IdRange};
-use replab_model::{LabModel, LabStage};
+use replab_cluster::LabStage;
+use replab_cluster::effect::Effect;
+use replab_cluster::journal::EntryKind;
+use replab_data::action::Action;
+use replab_data::nodes::sample::{NodeState, Role, Sample};
+use replab_data::nodes::topology::{NodePlan, Topology};
+use replab_data::tone::Tone;
+use replab_data::work::write_ids::{Ack, IdRange};
+use replab_lab::LabModel;
+use replab_lab::messages::Msg;
 use replab_report::{EXTENSIONS, Report};
 use replab_ui::View;
 use replab_ui::input::keys::{Intent, Key, KeyInput};

@@ -1,11 +1,14 @@
 //! What a lesson text highlights stays visible: it is marked, never covered, and has priority when space is short.
 
 use insta::assert_snapshot;
-use replab_model::Lab;
-use replab_model::cluster::journal::{Actor, EntryKind, Tone};
-use replab_model::cluster::messages::{LabConfig, Msg, Playback, WriterPlan};
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
+use replab_cluster::journal::{Actor, EntryKind};
+use replab_data::nodes::topology::Topology;
+use replab_data::tone::Tone;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::Lab;
+use replab_lab::messages::{LabConfig, Msg};
+use replab_lesson::playback::Playback;
+use replab_lesson::script::{Script, Step, StepKind, StepProgress};
 use replab_ui::input::keys::{Key, KeyInput};
 use replab_ui::{Glyphs, View};
 

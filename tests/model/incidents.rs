@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use replab_model::cluster::messages::Msg;
-use replab_model::lessons::script::StepKind;
-use replab_model::{Lab, Stamp, update};
+use replab_data::Stamp;
+use replab_lab::messages::Msg;
+use replab_lab::{Lab, update};
+use replab_lesson::script::StepKind;
 use replab_scenario::SHIPPED;
 
 use crate::screens::{picture, view};

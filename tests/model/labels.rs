@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use replab_model::vocabulary::steps::join_steps;
-use replab_model::{Lab, LabModel, LabStage, update};
+use replab_cluster::LabStage;
+use replab_data::steps::join_steps;
+use replab_lab::{Lab, update};
 use replab_scenario::SHIPPED;
 use replab_ui::view::View;
 

@@ -17,12 +17,13 @@ mod step_ends;
 mod texts;
 mod your_turn;
 
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::journal::EntryKind;
-use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::cluster::nodes::sql_result::{SessionState, SqlResult};
-use replab_model::lessons::script::{Step, StepProgress};
+use replab_cluster::command::CommandOrigin;
+use replab_cluster::journal::EntryKind;
+use replab_data::action::Action;
+use replab_data::nodes::sql_result::{SessionState, SqlResult};
+use replab_lab::messages::Msg;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::{Step, StepProgress};
 
 use crate::support::journal::HasJournal as _;
 use crate::support::lesson_lab::{Lab, name};

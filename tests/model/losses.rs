@@ -1,12 +1,12 @@
 //! Each change of the primary has its own record, and only the writes that it has lost.
 
-use replab_model::Lab;
-use replab_model::cluster::failover::primary_change::ChangeKind;
-use replab_model::cluster::messages::Msg;
-use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::cluster::work::ledger::{Ack, IdRange, count};
-use replab_model::cluster::work::loss_status::{ClientLoss, Loss, LostWork};
-use replab_model::diagnosis::situation::Situation;
+use replab_cluster::failover::primary_change::ChangeKind;
+use replab_cluster::work::loss_status::{ClientLoss, Loss, LostWork};
+use replab_control::diagnosis::situation::Situation;
+use replab_data::nodes::sample::NodeState;
+use replab_data::work::write_ids::{Ack, IdRange, count};
+use replab_lab::Lab;
+use replab_lab::messages::Msg;
 
 use crate::screens::{picture, view};
 use crate::support::models::name;

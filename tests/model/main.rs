@@ -23,7 +23,6 @@ mod highlights;
 mod incidents;
 mod install_script;
 mod labels;
-mod layers;
 mod lesson;
 mod losses;
 mod markdown;

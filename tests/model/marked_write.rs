@@ -1,10 +1,11 @@
 //! The row that the user writes with `1`: when it is marked, and what each server is said to return.
 
-use replab_model::WriteId;
-use replab_model::cluster::messages::{Effect, Msg};
-use replab_model::cluster::nodes::sample::{NodeState, Role};
-use replab_model::cluster::work::ledger::{Ack, IdRange};
-use replab_model::cluster::work::marked_write::Visibility::{self, CommitWaiting, NotVisible, Unknown, Visible};
+use replab_cluster::effect::Effect;
+use replab_cluster::work::marked_write::Visibility::{self, CommitWaiting, NotVisible, Unknown, Visible};
+use replab_data::WriteId;
+use replab_data::nodes::sample::{NodeState, Role};
+use replab_data::work::write_ids::{Ack, IdRange};
+use replab_lab::messages::Msg;
 
 use crate::screens::{picture, view};
 use crate::support::simulated::{Lab, name, sample, standby};

@@ -1,13 +1,13 @@
 //! Marks on the screen and keys that have misled people, in a simulated lab.
 
-use replab_model::cluster::command::Command;
-use replab_model::cluster::incident::lanes::{LaneOwner, LaneState};
-use replab_model::cluster::messages::Msg;
-use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::cluster::nodes::topology::MAX_STANDBYS;
-use replab_model::commands::admit::check_admission;
-use replab_model::diagnosis::clients::ClientsState;
-use replab_model::diagnosis::situation::{Severity, Situation, Unsettled};
+use replab_cluster::command::Command;
+use replab_cluster::incident::lanes::{LaneOwner, LaneState};
+use replab_control::commands::admit::check_admission;
+use replab_control::diagnosis::clients::ClientsState;
+use replab_control::diagnosis::situation::{Severity, Situation, Unsettled};
+use replab_data::nodes::sample::NodeState;
+use replab_data::nodes::topology::MAX_STANDBYS;
+use replab_lab::messages::Msg;
 use replab_ui::input::keys::{Key, KeyInput};
 use replab_ui::suggestions::{Suggestion, Suggestions};
 

@@ -1,22 +1,23 @@
 //! Groups that replicate to each other: the state of each subscription, and how it is reported.
 
 use insta::assert_snapshot;
-use replab_model::Stamp;
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::{Effect, Msg, OpOutput};
-use replab_model::cluster::network::links::LinkEnd;
-use replab_model::cluster::nodes::sample::{
+use replab_cluster::effect::Effect;
+use replab_cluster::journal::EntryKind;
+use replab_cluster::primaries::subscriptions::SubscriptionState;
+use replab_cluster::symptom::Symptom;
+use replab_data::Stamp;
+use replab_data::action::Action;
+use replab_data::network::links::LinkEnd;
+use replab_data::nodes::sample::{
     LogLine, NodeObservation, NodeState, Observation, Role, Sample, SubscriberSample, SubscriptionRow,
 };
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::primaries::shared_rows::{
-    ConflictOutcome, ConflictPolicy, DiffResult, RowDifference, SharedRow,
-};
-use replab_model::cluster::primaries::subscriptions::SubscriptionState;
-use replab_model::cluster::symptom::Symptom;
-use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
+use replab_data::nodes::topology::Topology;
+use replab_data::outcome::OpOutput;
+use replab_data::primaries::shared_rows::{ConflictOutcome, ConflictPolicy, DiffResult, RowDifference, SharedRow};
+use replab_data::tone::Tone;
+use replab_data::work::writer::Rate;
+use replab_lab::messages::Msg;
+use replab_lesson::script::{Script, Step, StepKind, StepProgress};
 use replab_ui::View;
 use replab_ui::input::keys::{Intent, Key, KeyInput};
 use replab_ui::panels::terminal::Program;
@@ -742,7 +743,7 @@ fn conflict_counters_are_reported_by_kind() {
         NodeObservation::Subscriptions(found),
     )));
     for holds in ["conflicts(a) = 47", "no_row(a) = 3", "origin_differs(a) = 12"] {
-        let condition: replab_model::lessons::condition::Condition = holds.parse().unwrap();
+        let condition: replab_lesson::condition::Condition = holds.parse().unwrap();
         assert!(condition.holds_with_value(lab.model.first_group().state()).0, "{holds}");
     }
 }

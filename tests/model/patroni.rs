@@ -1,18 +1,19 @@
 //! A lab under Patroni, by messages alone: the lease, observed handovers, the screen, and what a lesson may contain.
 
 use insta::assert_snapshot;
-use replab_model::cluster::failover::detector::FailoverCause;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::Msg;
-use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
-use replab_model::cluster::nodes::setup::Setup;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::patroni::observations::PatroniObservation;
-use replab_model::cluster::patroni::{
-    DynamicConfig, EtcdKeys, Lease, MemberStatus, PatroniPlan, Service, ServiceState, SynchronousMode,
+use replab_cluster::failover::detector::FailoverCause;
+use replab_cluster::journal::EntryKind;
+use replab_cluster::symptom::Symptom;
+use replab_control::commands::admit::check_admission;
+use replab_data::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
+use replab_data::nodes::setup::Setup;
+use replab_data::nodes::topology::Topology;
+use replab_data::patroni::{
+    DynamicConfig, EtcdKeys, Lease, MemberStatus, PatroniObservation, PatroniPlan, Service, ServiceState,
+    SynchronousMode,
 };
-use replab_model::cluster::symptom::Symptom;
-use replab_model::commands::admit::check_admission;
+use replab_data::tone::Tone;
+use replab_lab::messages::Msg;
 use replab_report::Report;
 use replab_ui::input::keys::{Intent, Key};
 use replab_ui::panels::terminal::Program;
@@ -20,8 +21,7 @@ use replab_ui::view::Panel;
 
 use crate::screens::press;
 use crate::support::journal::HasJournal as _;
-use crate::support::screen::enter_terminal;
-use crate::support::screen::{at_panel, picture, view};
+use crate::support::screen::{at_panel, enter_terminal, picture, view};
 use crate::support::simulated::{Lab, journals, name, primary_with_rule, sample, sender, standby};
 
 fn observe(lab: &mut Lab, observation: PatroniObservation) {

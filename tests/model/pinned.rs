@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-use replab_model::cluster::messages::Msg;
-use replab_model::cluster::old_rules::OldRule;
+use replab_cluster::old_rules::OldRule;
+use replab_lab::messages::Msg;
 use replab_recording::{Entry, entries};
 
 use crate::support::outcomes::outcomes;

@@ -3,9 +3,12 @@
 use std::fs;
 use std::sync::Mutex;
 
-use replab_model::cluster::messages::{Msg, OpOutcome, OpOutput, Playback};
-use replab_model::lessons::script::{Step, StepKind, StepProgress};
-use replab_model::{Lab, Stamp, update};
+use replab_data::Stamp;
+use replab_data::outcome::{OpOutcome, OpOutput};
+use replab_lab::messages::Msg;
+use replab_lab::{Lab, update};
+use replab_lesson::playback::Playback;
+use replab_lesson::script::{Step, StepKind, StepProgress};
 use replab_pg::versions::major_of;
 use replab_scenario::Edition;
 

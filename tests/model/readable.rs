@@ -2,8 +2,8 @@
 //! off.
 
 use insta::assert_snapshot;
-use replab_model::Lab;
-use replab_model::lessons::script::{Script, Step, StepKind, StepProgress};
+use replab_lab::Lab;
+use replab_lesson::script::{Script, Step, StepKind, StepProgress};
 use replab_scenario::SHIPPED;
 use replab_ui::view::View;
 use replab_ui::windows::verdict::VerdictWindow;

@@ -10,10 +10,10 @@ use std::path::Path;
 use std::sync::Mutex;
 
 use insta::assert_snapshot;
-use replab_model::Lab;
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::messages::Effect;
-use replab_model::lessons::script::{Script, Step};
+use replab_cluster::effect::Effect;
+use replab_data::action::Action;
+use replab_lab::Lab;
+use replab_lesson::script::{Script, Step};
 use replab_pg::versions::major_of;
 use replab_recording::{entries, shipped};
 use replab_report::Report;
@@ -60,7 +60,7 @@ struct ReplayResult {
 }
 
 fn play(name: &str, recording: &[u8]) -> ReplayResult {
-    let (mut end, actions) = replay(recording);
+    let (end, actions) = replay(recording);
     let report = Report::from_lab(&end);
     assert!(
         report.is_success() && report.expectations.failed == 0 && report.expectations.passed > 0,

@@ -11,12 +11,15 @@ use std::path::Path;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use proptest::prelude::*;
-use replab_model::cluster::command::{Command, CommandOrigin, LabCommand};
-use replab_model::cluster::messages::{LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
-use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::work::ledger::{Ack, IdRange};
-use replab_model::{Lab, NodeName, OpId, Stamp, update};
+use replab_cluster::command::{Command, CommandOrigin, LabCommand};
+use replab_data::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_data::nodes::topology::Topology;
+use replab_data::outcome::{OpOutcome, OpOutput, Platform};
+use replab_data::work::write_ids::{Ack, IdRange};
+use replab_data::work::writer::WriterPlan;
+use replab_data::{NodeName, OpId, Stamp};
+use replab_lab::messages::{LabConfig, Msg};
+use replab_lab::{Lab, update};
 use replab_recording::keyframes::{MAX_KEYFRAME_BYTES, RecordingSource as _};
 use replab_recording::{
     ChunkLocation, FORMAT, Header, Home, RecordingError, RecordingIndex, RecordingPlayer, encode_header, read_header,

@@ -21,19 +21,22 @@ mod standby_status;
 mod symptoms;
 
 use insta::assert_snapshot;
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::failover::detector::Probe;
-use replab_model::cluster::failover::election::PollAnswer;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput, WriterPulse};
-use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role, Sample, SenderRow};
-use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::cluster::work::ledger::{Ack, IdRange};
-use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
-use replab_model::vocabulary::error_report::{ErrorKind, ErrorReport};
-use replab_model::vocabulary::ids::OpId;
-use replab_model::{LabStage, Lsn};
+use replab_cluster::LabStage;
+use replab_cluster::effect::Effect;
+use replab_cluster::journal::EntryKind;
+use replab_cluster::replication::status::LinkStatus;
+use replab_data::action::Action;
+use replab_data::error_report::{ErrorKind, ErrorReport};
+use replab_data::failover::{PollAnswer, Probe};
+use replab_data::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role, Sample, SenderRow};
+use replab_data::nodes::sql_result::SqlResult;
+use replab_data::outcome::{HandoverResult, Milestone, OpOutput};
+use replab_data::tone::Tone;
+use replab_data::work::node_rows::{ClusterReading, NodeReading};
+use replab_data::work::write_ids::{Ack, IdRange};
+use replab_data::work::writer::WriterPulse;
+use replab_data::{Lsn, OpId};
+use replab_lab::messages::Msg;
 
 use crate::support::journal::{HasJournal as _, failure_of, refusal_of, result_of};
 use crate::support::simulated::{Lab, brought_up, journals, name, primary_with_rule, sender, standby};
@@ -495,7 +498,7 @@ const LESSON: &str = "title = \"T\"\nsummary = \"S\"\n\
     [[step]]\nsay = \"Hello\"\n[[step]]\ndo = \"freeze s1\"\n[[step]]\nwait = \"acked >= 1\"\nwithin = \"1s\"\n\
     [[step]]\nexpect = \"state(s1) = frozen\"\n[[step]]\ndo = \"thaw s2\"\nrefused = \"not frozen\"\n";
 
-fn play(until_acked: bool) -> replab_model::Lab {
+fn play(until_acked: bool) -> replab_lab::Lab {
     let mut lab = Lab::with(Some(LESSON));
     lab.done(1, Ok(OpOutput::Plain));
     if until_acked {
@@ -698,5 +701,5 @@ const SLOW_STANDBY_GRACE_MS: u64 = 5_000;
 const BOTH: [(&str, &str, u64); 2] = [("s1", "quorum", 100), ("s2", "quorum", 100)];
 
 fn guaranteed(lab: &Lab) -> u64 {
-    replab_model::cluster::work::ledger::count(&lab.model.first_group().ledger.guaranteed)
+    replab_data::work::write_ids::count(&lab.model.first_group().ledger.guaranteed)
 }

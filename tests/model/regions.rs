@@ -1,16 +1,17 @@
 //! A lab across two regions: high latency is not a fault.
 
 use insta::assert_snapshot;
-use replab_model::cluster::command::PowerAction;
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::journal::Tone;
-use replab_model::cluster::messages::{Effect, Msg, OpOutput};
-use replab_model::cluster::nodes::sample::{NodeObservation, Observation, Role, Sample};
-use replab_model::cluster::nodes::topology::{Distance, Topology};
-use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::cluster::symptom::Symptom;
-use replab_model::cluster::work::comparison::{ComparisonCase, ComparisonColumn, ComparisonSubject, ComparisonTable};
-use replab_model::vocabulary::terms::Stream;
+use replab_cluster::effect::Effect;
+use replab_cluster::replication::status::LinkStatus;
+use replab_cluster::symptom::Symptom;
+use replab_data::action::{Action, PowerAction};
+use replab_data::nodes::sample::{NodeObservation, Observation, Role, Sample};
+use replab_data::nodes::topology::{Distance, Topology};
+use replab_data::outcome::OpOutput;
+use replab_data::terms::Stream;
+use replab_data::tone::Tone;
+use replab_data::work::comparison::{ComparisonCase, ComparisonColumn, ComparisonSubject, ComparisonTable};
+use replab_lab::messages::Msg;
 
 use crate::screens::{picture, view};
 use crate::support::journal::{HasJournal as _, finding, refusal_of, result_of};

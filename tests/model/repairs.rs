@@ -1,12 +1,12 @@
 //! Which of two histories the advice keeps, and that every place which gives advice agrees.
 
-use replab_model::Lsn;
-use replab_model::cluster::nodes::sample::{NodeState, Role, Sample};
-use replab_model::cluster::nodes::setup::Setup;
-use replab_model::cluster::symptom::Symptom;
-use replab_model::commands::admit::confirmation_warning;
-use replab_model::diagnosis::repairs::rule::{Facts, Reason, Side, SideFacts, choose};
-use replab_model::diagnosis::repairs::saving::Discard;
+use replab_cluster::symptom::Symptom;
+use replab_control::commands::admit::confirmation_warning;
+use replab_control::diagnosis::repairs::rule::{Facts, Reason, Side, SideFacts, choose};
+use replab_control::diagnosis::repairs::saving::Discard;
+use replab_data::Lsn;
+use replab_data::nodes::sample::{NodeState, Role, Sample};
+use replab_data::nodes::setup::Setup;
 use replab_report::Report;
 use replab_ui::input::keys::Key;
 

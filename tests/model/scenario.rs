@@ -6,8 +6,7 @@ mod mistakes;
 mod settings;
 mod talks;
 
-use replab_model::lessons::script::Step;
-use replab_model::lessons::script::StepKind;
+use replab_lesson::script::{Step, StepKind};
 use replab_scenario::vars::{Vars, expand};
 use replab_scenario::{Consent, Edition, SHIPPED, load, parse_with};
 

@@ -15,11 +15,13 @@ use std::sync::LazyLock;
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
-use replab_model::cluster::command::Command;
-use replab_model::cluster::journal::{Actor, Tone};
-use replab_model::cluster::work::readers::{ReadPulse, ReadStats};
-use replab_model::lessons::script::StepKind;
-use replab_model::{Lab, Stamp};
+use replab_cluster::command::Command;
+use replab_cluster::journal::Actor;
+use replab_data::Stamp;
+use replab_data::tone::Tone;
+use replab_data::work::reads::{ReadPulse, ReadStats};
+use replab_lab::Lab;
+use replab_lesson::script::StepKind;
 use replab_ui::Glyphs;
 use replab_ui::input::bindings::TABLE;
 use replab_ui::input::keys::{Intent, Key, KeyInput};
@@ -277,7 +279,7 @@ fn fork_is_shown_at_every_size() {
 /// Whether commits wait on a server that doesn't answer isn't known; on one that is down none do.
 #[test]
 fn commits_on_an_unresponsive_server_are_unknown() {
-    let text = |change: fn(&mut replab_model::Node)| {
+    let text = |change: fn(&mut replab_cluster::Node)| {
         let mut model = crate::support::models::live(2, "");
         change(&mut model.groups[0].nodes[0]);
         flatten(&picture(
@@ -302,7 +304,7 @@ fn commits_on_an_unresponsive_server_are_unknown() {
         "{drawn}"
     );
     assert!(!drawn.contains("None:") && !drawn.contains(flushes), "{drawn}");
-    let drawn = text(|p| p.state = replab_model::cluster::nodes::sample::NodeState::Exited(None));
+    let drawn = text(|p| p.state = replab_data::nodes::sample::NodeState::Exited(None));
     assert!(
         drawn.contains("p is down. Commits waiting there got no answer.") && !drawn.contains("None:"),
         "{drawn}"
@@ -327,7 +329,7 @@ fn next_standby_after_a_silent_one_is_predicted_correctly() {
     };
     let drawn = text(|_| ());
     assert!(drawn.contains("then s2 takes over"), "{drawn}");
-    let drawn = text(|m| m.groups[0].nodes[2].state = replab_model::cluster::nodes::sample::NodeState::Frozen);
+    let drawn = text(|m| m.groups[0].nodes[2].state = replab_data::nodes::sample::NodeState::Frozen);
     assert!(
         drawn.contains("and then commits still wait: s2 is next and isn't responding"),
         "{drawn}"
@@ -388,7 +390,7 @@ fn a_lesson() {
 /// The picture of a moment of the past, and the keys there.
 #[test]
 fn the_past() {
-    use replab_model::Stamp;
+    use replab_data::Stamp;
     use replab_ui::past::{NORMAL_SPEED, position_per_mille};
     use replab_ui::view::Past;
     let at = Stamp(190_000_000);

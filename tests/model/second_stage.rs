@@ -1,9 +1,9 @@
 //! The second stage of the core path is a lab: goals instead of dictation, and evidence for what it says.
 
-use replab_model::Lab;
-use replab_model::cluster::command::ShellLine;
-use replab_model::commands::by_hand::by_hand;
-use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_cluster::command::ShellLine;
+use replab_control::commands::by_hand::by_hand;
+use replab_lab::Lab;
+use replab_lesson::script::{Script, Step, StepKind};
 use replab_scenario::course::BUILT_IN;
 use replab_ui::input::keys::{Intent, Key};
 
@@ -126,7 +126,7 @@ fn no_turn_explains_a_command_that_is_not_shown() {
 fn the_solution_of_lesson_20_shows_the_positions_of_both_standbys() {
     let (_, lab) = read_along("20-switchover-and-failover").pop().unwrap();
     let entries = script(&lab).transcript.iter();
-    let positions: Vec<(&str, replab_model::Lsn)> = entries
+    let positions: Vec<(&str, replab_data::Lsn)> = entries
         .filter_map(|entry| Some((entry.node.as_str(), entry.output.trim().parse().ok()?)))
         .collect();
     assert!(

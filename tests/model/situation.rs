@@ -1,16 +1,19 @@
 //! The lab's situation: which one wins, how long it lasts, and where the screen shows it.
 
-use replab_model::cluster::incident::lanes::LaneState;
-use replab_model::cluster::messages::{HandoverResult, InFlight, Milestone, Msg, OpOutput, WriterPulse};
-use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, Observation};
-use replab_model::cluster::nodes::setup::Setup;
-use replab_model::cluster::symptom::Symptom;
-use replab_model::cluster::work::loss_estimate::LossEstimate;
-use replab_model::cluster::work::loss_status::{ClientLoss, Loss};
-use replab_model::cluster::work::verdict::Verdict;
-use replab_model::commands::admit::check_admission;
-use replab_model::diagnosis::situation::{Severity, Situation};
-use replab_model::{Lab, Lsn, OpId};
+use replab_cluster::incident::lanes::LaneState;
+use replab_cluster::symptom::Symptom;
+use replab_cluster::work::loss_estimate::LossEstimate;
+use replab_cluster::work::loss_status::{ClientLoss, Loss};
+use replab_cluster::work::verdict::Verdict;
+use replab_control::commands::admit::check_admission;
+use replab_control::diagnosis::situation::{Severity, Situation};
+use replab_data::nodes::sample::{LogLine, NodeObservation, NodeState, Observation};
+use replab_data::nodes::setup::Setup;
+use replab_data::outcome::{HandoverResult, Milestone, OpOutput};
+use replab_data::work::writer::{InFlight, WriterPulse};
+use replab_data::{Lsn, OpId};
+use replab_lab::Lab;
+use replab_lab::messages::Msg;
 use replab_ui::input::keys::Key;
 use replab_ui::view::View;
 use replab_ui::{ColourMode, Glyphs, Shade};

@@ -1,9 +1,11 @@
 //! A lesson waits for a slow reader, whatever its cluster does meanwhile.
 
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::messages::{Effect, Msg};
-use replab_model::lessons::script::{Script, StepProgress};
-use replab_model::{Lab, Stamp, update};
+use replab_cluster::command::CommandOrigin;
+use replab_cluster::effect::Effect;
+use replab_data::Stamp;
+use replab_lab::messages::Msg;
+use replab_lab::{Lab, update};
+use replab_lesson::script::{Script, StepProgress};
 use replab_scenario::course::BUILT_IN;
 
 use crate::read_along::check_lessons;

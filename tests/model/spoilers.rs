@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::StepKind;
-use replab_model::{Lab, Stamp, update};
+use replab_data::Stamp;
+use replab_lab::messages::Msg;
+use replab_lab::{Lab, update};
+use replab_lesson::playback::Playback;
+use replab_lesson::script::StepKind;
 use replab_scenario::SHIPPED;
 use replab_ui::{Panel, View};
 

@@ -1,7 +1,7 @@
 //! Tasks: the learner's solution and the lab's.
 
-use replab_model::cluster::messages::Playback;
-use replab_model::lessons::script::StepKind;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::StepKind;
 use replab_scenario::{SHIPPED, parse};
 
 use crate::support::journal::accepted;

@@ -1,6 +1,6 @@
 //! Rules for the built-in lessons as a whole: fair questions, and goals in words.
 
-use replab_model::lessons::script::{FeedbackSource, Script, Step, StepKind};
+use replab_lesson::script::{FeedbackSource, Script, Step, StepKind};
 use replab_scenario::SHIPPED;
 
 fn scripts() -> impl Iterator<Item = Script> {

@@ -5,22 +5,22 @@ mod properties;
 pub mod story;
 
 use insta::assert_snapshot;
-use replab_model::cluster::incident::diagram::BracketKind;
-use replab_model::cluster::incident::lanes::LaneState;
-use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::lessons::script::HighlightTarget;
-use replab_model::update;
-use replab_model::{Lab, Stamp};
+use replab_cluster::incident::diagram::BracketKind;
+use replab_cluster::incident::lanes::LaneState;
+use replab_data::Stamp;
+use replab_data::nodes::sample::NodeState;
+use replab_lab::{Lab, update};
+use replab_lesson::script::HighlightTarget;
 use replab_report::{Report, ReportFormat};
 use replab_ui::Glyphs;
 use replab_ui::input::keys::Key;
 use replab_ui::past::NORMAL_SPEED;
 use replab_ui::view::{Panel, Past, View};
+use story::{Story, failover, split_brain};
 
 use crate::screens::{picture, press, view};
 use crate::support::recordings::messages;
 use crate::support::screen::at_panel;
-use story::{Story, failover, split_brain};
 
 fn zoomed(lab: &Lab, panel: Panel, size: (u16, u16)) -> String {
     picture(
@@ -389,7 +389,7 @@ fn recorded_lessons_agree_with_their_handovers_and_verdicts() {
             };
 
             seen = read.at;
-            let is_lost = |loss: &&replab_model::cluster::incident::LossPeriod| {
+            let is_lost = |loss: &&replab_cluster::incident::LossPeriod| {
                 Some(loss.period.from) >= start && loss.is_one_sided != (Some(&loss.server) == read.primary.as_ref())
             };
             let placed: u64 = group

@@ -2,15 +2,17 @@
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
-use replab_model::cluster::journal::EntryKind;
-use replab_model::cluster::messages::{Milestone, Msg, OpOutput};
-use replab_model::cluster::work::trace::{
+use replab_cluster::journal::EntryKind;
+use replab_cluster::work::trace_wording;
+use replab_data::outcome::{Milestone, OpOutput};
+use replab_data::terms::CommitLevel;
+use replab_data::work::trace::{
     CommitTrace, SyncSnapshot, TraceClock, TraceEvent, TraceMessage, TraceOutcome, TracePlan, TracedStandby,
 };
-use replab_model::cluster::work::trace_wording;
-use replab_model::lessons::script::{Step, StepKind};
-use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::{Lab, Lsn, OpId};
+use replab_data::{Lsn, OpId};
+use replab_lab::Lab;
+use replab_lab::messages::Msg;
+use replab_lesson::script::{Step, StepKind};
 use replab_pg::wal_stream::CommitFinder;
 use replab_ui::input::keys::{Intent, Key, KeyInput};
 use replab_ui::{Glyphs, Panel, View};
@@ -19,8 +21,7 @@ use crate::screens::{picture, view};
 use crate::support::journal::{HasJournal as _, accepted};
 use crate::support::models::{self, name};
 use crate::support::screen::reads;
-use crate::support::simulated;
-use crate::support::simulated::journals;
+use crate::support::simulated::{self, journals};
 
 const SIZES: [(u16, u16); 2] = [(80, 24), (160, 45)];
 

@@ -1,6 +1,6 @@
 //! Every "Your turn" can be done with the keys that it names, and a DBA's work with the lab's command too. `evidence.rs` checks that for each lesson.
 
-use replab_model::Lab;
+use replab_lab::Lab;
 use replab_ui::View;
 use replab_ui::input::keys::{Intent, Key};
 use replab_ui::panels::terminal::Program;

@@ -6,13 +6,16 @@ mod fresh_samples;
 mod peer_awareness;
 
 use insta::assert_snapshot;
-use replab_model::Lsn;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::{InFlight, Msg, OpOutput, WriterPulse};
-use replab_model::cluster::nodes::sample::{NodeState, Role, Sample, SenderRow, WaitingCommit};
-use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::cluster::symptom::Symptom;
-use replab_model::cluster::work::loss_estimate::LossEstimate;
+use replab_cluster::journal::EntryKind;
+use replab_cluster::replication::status::LinkStatus;
+use replab_cluster::symptom::Symptom;
+use replab_cluster::work::loss_estimate::LossEstimate;
+use replab_data::Lsn;
+use replab_data::nodes::sample::{NodeState, Role, Sample, SenderRow, WaitingCommit};
+use replab_data::outcome::OpOutput;
+use replab_data::tone::Tone;
+use replab_data::work::writer::{InFlight, WriterPulse};
+use replab_lab::messages::Msg;
 
 use crate::support::journal::{HasJournal as _, accepted, finding, result_of};
 use crate::support::simulated::{Lab, journals, name, primary_with_rule, sample, sender, standby, waiting};
@@ -111,7 +114,7 @@ impl Lab {
 
     fn value(&self, condition: &str) -> bool {
         condition
-            .parse::<replab_model::lessons::condition::Condition>()
+            .parse::<replab_lesson::condition::Condition>()
             .unwrap()
             .holds_with_value(self.model.first_group().state())
             .0
@@ -536,7 +539,7 @@ fn rule_status_names_its_server() {
 #[test]
 fn namesake_is_reported_on_the_server_the_clients_use() {
     let mut lab = two_primaries();
-    let slot = |name: &str, pid| replab_model::cluster::nodes::sample::SlotRow {
+    let slot = |name: &str, pid| replab_data::nodes::sample::SlotRow {
         name: name.into(),
         active: true,
         restart: None,

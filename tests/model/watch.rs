@@ -2,13 +2,16 @@
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
-use replab_model::cluster::journal::Tone;
-use replab_model::cluster::messages::{Effect, Msg, OpOutput};
-use replab_model::cluster::nodes::sample::{NodeState, Role};
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::nodes::watch::comparison::{Comparison, Presence};
-use replab_model::cluster::nodes::watch::{RowSet, WatchAnswer, row_text};
-use replab_model::{NodeName, OpId};
+use replab_cluster::effect::Effect;
+use replab_cluster::nodes::watch::comparison::{Comparison, Presence};
+use replab_cluster::nodes::watch::row_text;
+use replab_data::nodes::sample::{NodeState, Role};
+use replab_data::nodes::topology::Topology;
+use replab_data::nodes::watch::{RowSet, WatchAnswer};
+use replab_data::outcome::OpOutput;
+use replab_data::tone::Tone;
+use replab_data::{NodeName, OpId};
+use replab_lab::messages::Msg;
 use replab_ui::{ColourMode, Glyphs, Shade, View};
 
 use crate::screens::{picture, view};
@@ -122,7 +125,7 @@ fn identical_needs_the_whole_live_result_of_every_server() {
     assert!(title(&lab).contains("Rows · 1 of 2 servers read"));
     assert!(
         !"watched(s1) = 1, a"
-            .parse::<replab_model::lessons::condition::Condition>()
+            .parse::<replab_lesson::condition::Condition>()
             .unwrap()
             .holds_with_value(lab.model.first_group().state())
             .0

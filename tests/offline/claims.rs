@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use replab_model::{Lab, LabStage};
+use replab_cluster::LabStage;
+use replab_lab::Lab;
 use replab_recording::entries;
 
 use crate::support::claims::frame::Frame;

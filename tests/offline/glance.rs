@@ -6,11 +6,12 @@ use std::fs;
 use std::mem::{Discriminant, discriminant};
 
 use replab::app::sandboxes::prepare_view;
-use replab_model::cluster::messages::Msg;
-use replab_model::cluster::work::loss_estimate::LossEstimate;
-use replab_model::cluster::work::stale_share::StaleShare;
-use replab_model::diagnosis::situation::{Severity, Situation};
-use replab_model::{Lab, Stamp, update};
+use replab_cluster::work::loss_estimate::LossEstimate;
+use replab_cluster::work::stale_share::StaleShare;
+use replab_control::diagnosis::situation::{Severity, Situation};
+use replab_data::Stamp;
+use replab_lab::messages::Msg;
+use replab_lab::{Lab, update};
 use replab_ui::View;
 
 use crate::support::screen::{picture, view};

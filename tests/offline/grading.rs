@@ -18,11 +18,12 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use replab_cluster::decisions::Decision;
+use replab_cluster::decisions::step_record::{Solver, StepRecord};
 use replab_homework::replay_hand_in;
-use replab_model::cluster::decisions::Decision;
-use replab_model::cluster::decisions::step_record::{Solver, StepRecord};
-use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::{HandIn, StepKind};
+use replab_lab::messages::Msg;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::{HandIn, StepKind};
 use replab_recording::{Entry, FORMAT, Header, encode_header, entries, read_header};
 use serde_json::{Value, json};
 

@@ -3,10 +3,11 @@
 use std::fs;
 use std::process::Command;
 
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::lessons::script::HandIn;
+use replab_cluster::command::CommandOrigin;
+use replab_data::nodes::sql_result::SqlResult;
+use replab_lab::messages::Msg;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::HandIn;
 use replab_recording::{Entry, Header, RecordingIndex, entries, read_header, rewrite};
 
 use crate::support::hand_ins::encode_hand_in;

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Mutex;
 
 use replab::app::page::{SHADES, SIZE, render_recording_page};
-use replab_model::Lab;
-use replab_model::lessons::script::{Script, StepKind};
+use replab_lab::Lab;
+use replab_lesson::script::{Script, StepKind};
 use replab_recording::{RecordingIndex, read_header, shipped};
 use replab_scenario::SHIPPED;
 

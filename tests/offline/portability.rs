@@ -3,8 +3,8 @@
 use std::fs;
 use std::process::Command;
 
-use replab_model::cluster::log::known_errors::steps::Action;
-use replab_model::cluster::log::known_errors::{KNOWN_ERRORS, Remedy};
+use replab_data::log::known_errors::steps::Action;
+use replab_data::log::known_errors::{KNOWN_ERRORS, Remedy};
 
 #[test]
 fn a_recipe_has_one_command_to_a_line_and_says_what_it_is_for() {

@@ -1,12 +1,12 @@
 //! The WAL archive on real servers: the lab's reports against `psql`, and against the files that a shell sees.
 
-use replab_model::LabModel;
-use replab_model::cluster::archive::ArchiveMode;
-use replab_model::cluster::journal::Tone;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::symptom::Symptom;
-use replab_model::lessons::condition::Condition;
+use replab_cluster::symptom::Symptom;
+use replab_data::archive::ArchiveMode;
+use replab_data::nodes::topology::Topology;
+use replab_data::tone::Tone;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::LabModel;
+use replab_lesson::condition::Condition;
 use rustix::process::Signal;
 
 use crate::support::background::BackgroundLab;

@@ -1,12 +1,13 @@
 //! What a DBA does with SQL and PostgreSQL's programs, without the lab's commands: the lab must follow it.
 
-use replab_model::LabModel;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
-use replab_model::cluster::symptom::Symptom;
-use replab_model::cluster::work::verdict::Verdict;
-use replab_model::vocabulary::terms::{Stream, SyncState};
+use replab_cluster::journal::EntryKind;
+use replab_cluster::replication::status::{LinkStatus, StandbyStatus};
+use replab_cluster::symptom::Symptom;
+use replab_cluster::work::verdict::Verdict;
+use replab_data::terms::{Stream, SyncState};
+use replab_data::tone::Tone;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::LabModel;
 use replab_ui::view::View;
 use replab_ui::{ColourMode, Shade};
 

@@ -19,8 +19,8 @@ mod refused_backup;
 mod steps;
 mod symptoms;
 
-use replab_model::Lab;
-use replab_model::diagnosis::explanation::Diagnosis;
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_lab::Lab;
 use replab_ui::view::View;
 use replab_ui::{ColourMode, Shade};
 

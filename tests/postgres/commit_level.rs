@@ -1,9 +1,9 @@
 //! The lab's clients get their `synchronous_commit` from PostgreSQL, unless somebody has chosen one for them.
 
-use replab_model::LabModel;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::work::commit_level::LevelSource;
-use replab_model::vocabulary::terms::CommitLevel;
+use replab_data::terms::CommitLevel;
+use replab_data::work::commit_level::LevelSource;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::LabModel;
 use replab_pg::sql::WRITER_ROLE;
 
 use crate::support::harness::Harness;

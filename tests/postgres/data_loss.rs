@@ -2,12 +2,11 @@
 
 use std::collections::HashSet;
 
-use replab_model::LabModel;
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::journal::EntryKind;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::vocabulary::ranges::Ranges;
+use replab_cluster::journal::EntryKind;
+use replab_data::nodes::topology::Topology;
+use replab_data::ranges::Ranges;
+use replab_data::work::writer::{Rate, WriterPlan};
+use replab_lab::LabModel;
 use replab_pg::{conf, programs};
 use replab_report::Report;
 
@@ -396,7 +395,7 @@ async fn lesson_07_loss_matches_psql(mut harness: Harness) {
         .set_lesson(Some(replab_scenario::load("07").unwrap().script));
     harness
         .until_true("the lesson's end", |m| {
-            m.script().is_some_and(replab_model::lessons::script::Script::is_over)
+            m.script().is_some_and(replab_lesson::script::Script::is_over)
         })
         .await;
     let report = Report::from_group(harness.model());

@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use replab_model::cluster::failover::detector::FailoverCause;
-use replab_model::cluster::failover::handover::HandoverKind;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::network::timeouts::TimeoutCountdown;
-use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::{LabModel, Node};
+use replab_cluster::Node;
+use replab_cluster::failover::detector::FailoverCause;
+use replab_cluster::failover::handover::HandoverKind;
+use replab_cluster::network::timeouts::TimeoutCountdown;
+use replab_cluster::replication::status::LinkStatus;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::LabModel;
 
 use crate::support::harness::{DEADLINE, Harness, name};
 

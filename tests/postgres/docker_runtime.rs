@@ -14,8 +14,8 @@ use bollard::query_parameters::{
     WaitContainerOptions,
 };
 use futures_util::StreamExt as _;
-use replab_model::NodeName;
-use replab_model::cluster::nodes::sample::NodeState;
+use replab_data::NodeName;
+use replab_data::nodes::sample::NodeState;
 use replab_relay::{DialTarget, RelaySite};
 use replab_runtime::docker::{self, DockerRuntime, Engine};
 use replab_runtime::{

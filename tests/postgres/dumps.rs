@@ -3,10 +3,11 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::commands::admit::confirmation_warning;
-use replab_model::{Lab, LabModel, POSTGRES};
+use replab_control::commands::admit::confirmation_warning;
+use replab_data::POSTGRES;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::Lab;
 
 use crate::support::harness::{Harness, name};
 

@@ -5,13 +5,14 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use replab_model::LabModel;
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::sample::SenderRow;
-use replab_model::cluster::work::ledger::{LedgerCounts, WriteIds};
-use replab_model::vocabulary::terms::{Stream, SyncState};
+use replab_cluster::journal::EntryKind;
+use replab_cluster::work::ledger::LedgerCounts;
+use replab_data::nodes::sample::SenderRow;
+use replab_data::terms::{Stream, SyncState};
+use replab_data::tone::Tone;
+use replab_data::work::write_ids::WriteIds;
+use replab_data::work::writer::{Rate, WriterPlan};
+use replab_lab::LabModel;
 use replab_pg::versions::major_of;
 
 use crate::support::harness::{Harness, name};
@@ -258,7 +259,7 @@ async fn a_timeout_in_a_procedure_fires(harness: &mut Harness) {
     harness.until_psql("p", "SELECT count(*) FROM replab.probe", "1").await;
     assert_eq!(
         harness.model().node(&name("s1")).unwrap().state,
-        replab_model::cluster::nodes::sample::NodeState::Frozen
+        replab_data::nodes::sample::NodeState::Frozen
     );
 }
 
@@ -293,11 +294,9 @@ async fn client_disconnects(harness: &mut Harness) {
     harness
         .until_true("no answer", |m| m.ledger.counts().pending == 0)
         .await;
-    let gone = replab_model::cluster::work::ledger::ids_difference(&harness.model().ledger.unknown, &before);
+    let gone = replab_data::work::write_ids::ids_difference(&harness.model().ledger.unknown, &before);
     assert_eq!(
-        gone.values()
-            .map(replab_model::vocabulary::ranges::Ranges::count)
-            .sum::<u64>(),
+        gone.values().map(replab_data::ranges::Ranges::count).sum::<u64>(),
         u64::from(CLIENTS)
     );
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
@@ -346,10 +345,7 @@ async fn check_event(harness: &mut Harness, event: &Event) {
     }
 
     let ids = event.class.ids(harness.model());
-    let all = ids
-        .values()
-        .map(replab_model::vocabulary::ranges::Ranges::count)
-        .sum::<u64>();
+    let all = ids.values().map(replab_data::ranges::Ranges::count).sum::<u64>();
     assert_eq!(
         count_present(harness, "p", &ids).await,
         all,

@@ -9,15 +9,16 @@ mod switchovers;
 
 use std::time::Duration;
 
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::failover::detector::FailoverCause;
-use replab_model::cluster::failover::handover::{Handover, HandoverKind};
-use replab_model::cluster::failover::lineage::{Rejoined, RejoinedBy};
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::sample::{NodeState, Role};
-use replab_model::cluster::work::ledger::count;
-use replab_model::{LabModel, Lsn};
+use replab_cluster::failover::detector::FailoverCause;
+use replab_cluster::failover::handover::{Handover, HandoverKind};
+use replab_cluster::journal::EntryKind;
+use replab_data::Lsn;
+use replab_data::failover::histories::{Rejoined, RejoinedBy};
+use replab_data::nodes::sample::{NodeState, Role};
+use replab_data::tone::Tone;
+use replab_data::work::write_ids::count;
+use replab_data::work::writer::{Rate, WriterPlan};
+use replab_lab::LabModel;
 
 use crate::support::harness::{Harness, name};
 use crate::support::journal::result_of;

@@ -6,15 +6,15 @@ mod writers;
 
 use std::time::Instant;
 
-use replab_model::LabModel;
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::cluster::nodes::sql_result::SessionState;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::cluster::work::ledger::WriteIds;
+use replab_cluster::journal::EntryKind;
+use replab_cluster::replication::status::LinkStatus;
+use replab_data::nodes::sample::NodeState;
+use replab_data::nodes::sql_result::SessionState;
+use replab_data::nodes::topology::Topology;
+use replab_data::tone::Tone;
+use replab_data::work::write_ids::WriteIds;
+use replab_data::work::writer::{Rate, WriterPlan};
+use replab_lab::LabModel;
 
 use crate::support::harness::{DEADLINE, Harness, name};
 use crate::support::journal::{HasJournal as _, result_of};

@@ -5,15 +5,14 @@ mod firewalls;
 
 use std::time::{Duration, Instant};
 
+use replab_cluster::replication::status::LinkStatus;
+use replab_data::network::links::{LinkEnd, Traffic};
+use replab_data::nodes::sample::NodeState;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::{Rate, WriterPlan};
 use replab_drive::DRAIN_TIMEOUT;
-use replab_model::LabModel;
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::network::links::{LinkEnd, Traffic};
-use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::lessons::condition::{Condition, QuantityValue};
+use replab_lab::LabModel;
+use replab_lesson::condition::{Condition, QuantityValue};
 
 use crate::support::harness::{DEADLINE, Harness, name};
 use crate::support::pgserver::latest_heartbeat;

@@ -2,15 +2,16 @@
 
 use std::cell::Cell;
 
-use replab_model::cluster::failover::transactions::TransactionCount;
-use replab_model::cluster::incident::diagram::BracketKind;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::nodes::watch::comparison::Comparison;
-use replab_model::cluster::symptom::Symptom;
-use replab_model::cluster::work::loss_status::{ChangeLoss, Doubt, Loss, LossState};
-use replab_model::diagnosis::situation::Situation;
-use replab_model::{Lab, LabModel, POSTGRES};
+use replab_cluster::incident::diagram::BracketKind;
+use replab_cluster::nodes::watch::comparison::Comparison;
+use replab_cluster::symptom::Symptom;
+use replab_cluster::work::loss_status::{ChangeLoss, Doubt, Loss, LossState};
+use replab_control::diagnosis::situation::Situation;
+use replab_data::POSTGRES;
+use replab_data::failover::transactions::TransactionCount;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::{Lab, LabModel};
 use replab_report::Report;
 use replab_ui::panels::topology::ServerMarks;
 
@@ -339,7 +340,7 @@ async fn a_switchover_never_draws_lost_wal(mut harness: Harness) {
         let command = format!("switchover {node}").parse().unwrap();
         harness
             .session
-            .submit(command, replab_model::cluster::command::CommandOrigin::User)
+            .submit(command, replab_cluster::command::CommandOrigin::User)
             .unwrap();
         let has_ended = |model: LabModel| {
             let drawn: u64 = ServerMarks::of_group(model)

@@ -1,8 +1,8 @@
 //! What the lab says about the user's own row, against `psql` on each server.
 
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::work::marked_write::Visibility::{self, CommitWaiting, Lost, NotVisible, Unknown, Visible};
+use replab_cluster::work::marked_write::Visibility::{self, CommitWaiting, Lost, NotVisible, Unknown, Visible};
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
 
 use crate::support::harness::Harness;
 use crate::support::screen::{picture, view};

@@ -1,14 +1,15 @@
 //! Marks on the screen that have been false, each on real servers.
 
-use replab_model::cluster::command::Command;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::nodes::watch::comparison::{ComparedRow, Comparison};
-use replab_model::cluster::replication::lag::LargestLag;
-use replab_model::cluster::symptom::Symptom;
-use replab_model::cluster::work::stale_share::StaleShare;
-use replab_model::diagnosis::situation::{Situation, Trouble};
-use replab_model::{Lab, LabModel, POSTGRES};
+use replab_cluster::command::Command;
+use replab_cluster::nodes::watch::comparison::{ComparedRow, Comparison};
+use replab_cluster::replication::lag::LargestLag;
+use replab_cluster::symptom::Symptom;
+use replab_cluster::work::stale_share::StaleShare;
+use replab_control::diagnosis::situation::{Situation, Trouble};
+use replab_data::POSTGRES;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::{Lab, LabModel};
 use replab_ui::input::keys::{Intent, Key, KeyInput};
 use replab_ui::panels::topology::{BarNote, ServerMarks};
 

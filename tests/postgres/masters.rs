@@ -7,12 +7,11 @@ mod servers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use replab_model::LabModel;
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::primaries::row_changes::WriterChanges;
-use replab_model::cluster::primaries::subscriptions::SubscriptionState;
+use replab_cluster::primaries::subscriptions::SubscriptionState;
+use replab_data::nodes::topology::Topology;
+use replab_data::primaries::row_changes::WriterChanges;
+use replab_data::work::writer::{Rate, WriterPlan};
+use replab_lab::LabModel;
 use replab_pg::sql::shared_rows;
 
 use crate::support::harness::Harness;

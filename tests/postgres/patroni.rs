@@ -3,14 +3,14 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use replab_model::LabModel;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::patroni::PatroniPlan;
-use replab_model::cluster::work::ledger::ids_union;
-use replab_model::cluster::work::verdict::Verdict;
-use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::lessons::condition::Condition;
+use replab_cluster::work::verdict::Verdict;
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_data::nodes::topology::Topology;
+use replab_data::patroni::PatroniPlan;
+use replab_data::work::write_ids::ids_union;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::LabModel;
+use replab_lesson::condition::Condition;
 
 use crate::support::harness::{Harness, name};
 use crate::support::patroni::PatroniSetup;

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use replab_model::cluster::nodes::sample::{Role, Sample};
-use replab_model::cluster::work::node_rows::NodeReading;
-use replab_model::vocabulary::terms::Stream;
+use replab_data::nodes::sample::{Role, Sample};
+use replab_data::terms::Stream;
+use replab_data::work::node_rows::NodeReading;
 use replab_pg::conf::{self, Upstream};
 use replab_pg::{ControlError, programs, sql};
 

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Instant;
 
-use replab_model::cluster::command::Command;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::state::lab::client_id_range_of;
-use replab_model::diagnosis::situation::Situation;
-use replab_model::{LabModel, POSTGRES};
+use replab_cluster::command::Command;
+use replab_control::diagnosis::situation::Situation;
+use replab_data::POSTGRES;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::{WriterPlan, client_id_range_of};
+use replab_lab::LabModel;
 
 use crate::runner::{Declaration, Test, Tier, on_two_workers};
 use crate::support::backends::DOCKER_LAB_SERVERS;

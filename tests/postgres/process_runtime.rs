@@ -9,8 +9,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use replab_model::NodeName;
-use replab_model::cluster::nodes::sample::NodeState;
+use replab_data::NodeName;
+use replab_data::nodes::sample::NodeState;
 use replab_runtime::process::{ProcessRuntime, Programs, clean};
 use replab_runtime::{
     DataOrigin, Dirs, Leftover, NodeFile, NodeJob, NodePath, Nodes as _, Owner, Power as _, ProgressSender,
@@ -410,8 +410,7 @@ async fn fast_stop_is_clean_and_its_log_is_reported() {
     lab.runtime.stop(&node, DEADLINE).await.expect("stopped twice");
     let mut logged = Vec::new();
     let mut code = None;
-    let is_last =
-        |line: &replab_model::cluster::nodes::sample::LogLine| line.text.contains("database system is shut down");
+    let is_last = |line: &replab_data::nodes::sample::LogLine| line.text.contains("database system is shut down");
 
     while code.is_none() || !logged.iter().any(is_last) {
         match next(&mut events).await {

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::LabModel;
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::work::readers::ReadStats;
+use replab_data::work::reads::ReadStats;
+use replab_data::work::writer::{Rate, WriterPlan};
+use replab_lab::LabModel;
 
 use crate::support::harness::Harness;
 

@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use replab_model::vocabulary::text::joined;
+use replab_data::text::joined;
 use replab_runtime::process::libraries_of_unpacked;
 use replab_scenario::recipes::{Recipe, SHIPPED_RECIPES};
 

@@ -7,8 +7,8 @@ mod faults;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use replab_model::cluster::network::links::{DirectionFaults, DirectionTraffic, LinkDelay};
-use replab_model::vocabulary::terms::Stream;
+use replab_data::network::links::{DirectionFaults, DirectionTraffic, LinkDelay};
+use replab_data::terms::Stream;
 use replab_relay::helper::{HelperStream, RelayHelper};
 use replab_relay::{DialTarget, ListenAddress, Relay, RelayFaults, RelaySite};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};

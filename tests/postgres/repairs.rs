@@ -2,14 +2,16 @@
 
 mod own_lessons;
 
-use replab_model::cluster::decisions::step_record::Solver;
-use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::FailureKind::{
+use replab_cluster::Node;
+use replab_cluster::decisions::step_record::Solver;
+use replab_data::experiment::FailureKind::{
     self, ChangeNotReplicated, ClaimUnmet, CommitUnprotected, DataLost, NodeBroken, NotFenced, RestoreIncomplete,
     RowsMissing, SlotAbandoned, WalKept,
 };
-use replab_model::lessons::script::{MistakeKind, Script, Step};
-use replab_model::{LabModel, Node};
+use replab_lab::LabModel;
+use replab_lab::messages::Msg;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::{MistakeKind, Script, Step};
 
 use self::Verdict::{Accepted, Explained, Forbidden, Refused, Untested};
 use crate::support::built_in::{script, script_of, shape_of};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::journal::Tone;
-use replab_model::cluster::messages::WriterPlan;
+use replab_cluster::command::CommandOrigin;
+use replab_data::tone::Tone;
+use replab_data::work::writer::WriterPlan;
 
 use crate::support::harness::Harness;
 use crate::support::journal::failure_of;

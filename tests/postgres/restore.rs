@@ -4,10 +4,10 @@ mod forks;
 mod public_reports;
 mod seeded;
 
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::work::verdict::Verdict;
+use replab_cluster::journal::EntryKind;
+use replab_cluster::work::verdict::Verdict;
+use replab_data::tone::Tone;
+use replab_data::work::writer::{Rate, WriterPlan};
 
 use crate::support::harness::{Harness, name};
 use crate::support::journal::{HasJournal as _, result_of};
@@ -38,16 +38,15 @@ async fn write(harness: &mut Harness, count: u64) {
         let before = harness.model().ledger.counts();
         let rest = acked + count - before.acked;
         harness.command(&format!("write {rest}")).await;
-        let is_answered = |m: replab_model::LabModel| {
-            m.ledger.counts().tried >= before.tried + rest && m.ledger.counts().pending == 0
-        };
+        let is_answered =
+            |m: replab_lab::LabModel| m.ledger.counts().tried >= before.tried + rest && m.ledger.counts().pending == 0;
         harness.until_true("the writes", is_answered).await;
     }
 }
 
 /// Present, left out and missing.
 async fn counts(harness: &mut Harness, node: &str) -> [u64; 3] {
-    let read = |m: replab_model::LabModel| {
+    let read = |m: replab_lab::LabModel| {
         m.restored_writes(m.node(&name(node))?)
             .map(|w| [w.present, w.left_out, w.missing])
     };

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
+use replab_cluster::command::CommandOrigin;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::harness::Harness;
@@ -61,7 +61,7 @@ async fn a_rule_is_in_force_once_the_checkpointer_has_read_it() {
         Some(""),
         "it waits for no standby yet"
     );
-    let runs = |m: replab_model::LabModel| m.shared.ops.contains_key(&replab_model::vocabulary::ids::OpId(sync));
+    let runs = |m: replab_lab::LabModel| m.shared.ops.contains_key(&replab_data::OpId(sync));
     assert!(
         runs(harness.model()),
         "the lab doesn't say that the rule is in force\n{}",

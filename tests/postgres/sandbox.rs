@@ -1,17 +1,17 @@
 //! Combinations of ordinary commands that have gone wrong in the sandbox. Each test asserts its own point, and then
 //! ends like a random walk: the lab's advice must lead to a cluster that passes the after-check.
 
-use replab_model::cluster::archive::ArchiveMode;
-use replab_model::cluster::journal::Tone;
-use replab_model::cluster::log::logged_errors::Activity;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::patroni::PatroniPlan;
-use replab_model::cluster::replication::takeover::Takeover;
-use replab_model::cluster::symptom::Symptom;
-use replab_model::cluster::work::loss_status::LossState;
-use replab_model::cluster::work::verdict::Verdict;
-use replab_model::{Lab, LabModel};
+use replab_cluster::replication::takeover::Takeover;
+use replab_cluster::symptom::Symptom;
+use replab_cluster::work::loss_status::LossState;
+use replab_cluster::work::verdict::Verdict;
+use replab_data::archive::ArchiveMode;
+use replab_data::log::logged_errors::Activity;
+use replab_data::nodes::topology::Topology;
+use replab_data::patroni::PatroniPlan;
+use replab_data::tone::Tone;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::{Lab, LabModel};
 
 use crate::support::backends::DOCKER_LAB_SERVERS;
 use crate::support::harness::{Harness, name};

@@ -1,10 +1,10 @@
-//! src/scenario/settings.tsv against pg_settings of each version. This also generates that file: where a server has
+//! src/data/settings.tsv against pg_settings of each version. This also generates that file: where a server has
 //! more than the table, `SETTINGS=write cargo test --test postgres settings:: -- --test-threads 1` puts it in.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use replab_model::cluster::messages::WriterPlan;
+use replab_data::work::writer::WriterPlan;
 
 use crate::support::harness::Harness;
 
@@ -20,7 +20,7 @@ everywhere! { WriterPlan::default();
 }
 
 async fn the_table_has_every_setting(mut harness: Harness) {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/scenario/settings.tsv");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/data/settings.tsv");
     let before = std::fs::read_to_string(&file).unwrap();
     let mut table: BTreeMap<String, SettingRow> = before.lines().map(read).collect();
     let asked = harness.psql("p", ASKED).await;

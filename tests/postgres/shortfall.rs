@@ -1,11 +1,11 @@
 //! Settings that must not be lower on a standby than on its primary: PostgreSQL pauses replay or fails to start, and
 //! the lab explains and fixes it. Confirmed with `psql` on real PostgreSQL.
 
-use replab_model::Fault;
-use replab_model::cluster::journal::EntryKind;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::standby_settings::AT_LEAST;
-use replab_model::lessons::condition::Condition;
+use replab_cluster::Fault;
+use replab_cluster::journal::EntryKind;
+use replab_data::nodes::standby_settings::AT_LEAST;
+use replab_data::work::writer::WriterPlan;
+use replab_lesson::condition::Condition;
 
 use crate::support::harness::{Harness, name};
 use crate::support::journal::HasJournal as _;

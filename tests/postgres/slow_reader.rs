@@ -1,8 +1,9 @@
 //! A learner waits a minute at each text of the first stage, and its evidence is still on the smallest screen.
 
-use replab_model::LabModel;
-use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::{Script, StepProgress};
+use replab_lab::LabModel;
+use replab_lab::messages::Msg;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::{Script, StepProgress};
 use replab_ui::{Omissions, View, render_and_report};
 
 use crate::support::built_in::{script, script_of, shape_of};

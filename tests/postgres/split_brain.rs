@@ -2,11 +2,12 @@
 
 use std::cell::Cell;
 
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::{Lab, LabModel};
+use replab_cluster::journal::EntryKind;
+use replab_cluster::replication::status::LinkStatus;
+use replab_data::nodes::topology::Topology;
+use replab_data::tone::Tone;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::{Lab, LabModel};
 use replab_ui::view::View;
 use replab_ui::{ColourMode, Shade};
 

@@ -1,9 +1,9 @@
 //! "What to remember" must also hold on a cluster that was set up differently. Each test shows an exception on real
 //! servers, and checks that the lesson names the condition.
 
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::lessons::script::StepKind;
+use replab_cluster::command::CommandOrigin;
+use replab_data::work::writer::WriterPlan;
+use replab_lesson::script::StepKind;
 
 use crate::support::built_in::script_of;
 use crate::support::harness::Harness;

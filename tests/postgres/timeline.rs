@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::incident::diagram::BracketKind;
-use replab_model::cluster::messages::{Msg, WriterPlan};
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::work::ledger::Ack;
-use replab_model::{LabModel, Stamp};
+use replab_cluster::incident::diagram::BracketKind;
+use replab_data::Stamp;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::write_ids::Ack;
+use replab_data::work::writer::{Rate, WriterPlan};
+use replab_lab::LabModel;
+use replab_lab::messages::Msg;
 use replab_recording::RecordingIndex;
 
 use crate::support::harness::Harness;

@@ -3,13 +3,14 @@
 
 use std::ops::Range;
 
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::work::trace::{CommitTrace, Release, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
-use replab_model::cluster::work::trace_wording;
-use replab_model::vocabulary::rng::SeededRng;
-use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::{LabModel, Lsn};
+use replab_cluster::work::trace_wording;
+use replab_data::Lsn;
+use replab_data::nodes::topology::Topology;
+use replab_data::rng::SeededRng;
+use replab_data::terms::CommitLevel;
+use replab_data::work::trace::{CommitTrace, Release, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
+use replab_data::work::writer::WriterPlan;
+use replab_lab::LabModel;
 use replab_runtime::docker::RelayMode;
 
 use crate::support::firewall::Firewall;

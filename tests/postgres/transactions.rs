@@ -2,16 +2,18 @@
 
 mod random;
 
-use replab_model::cluster::failover::transactions::TransactionCount;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::session_waits::SessionWait;
-use replab_model::cluster::nodes::statements::StatementState;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::diagnosis::repairs::saving::Discard;
-use replab_model::diagnosis::situation::Situation;
-use replab_model::{LabModel, Lsn};
+use replab_cluster::journal::EntryKind;
+use replab_cluster::nodes::session_waits::SessionWait;
+use replab_cluster::nodes::statements::StatementState;
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_control::diagnosis::repairs::saving::Discard;
+use replab_control::diagnosis::situation::Situation;
+use replab_data::Lsn;
+use replab_data::failover::transactions::TransactionCount;
+use replab_data::nodes::topology::Topology;
+use replab_data::tone::Tone;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::LabModel;
 
 use crate::support::harness::{Harness, name};
 
@@ -108,7 +110,7 @@ async fn lost_transactions_are_listed_with_their_statements(mut harness: Harness
     harness.psql("p", "SELECT pg_reload_conf()").await;
     harness.until_psql("p", "SHOW synchronous_standby_names", "s1").await;
     let blocked = "DELETE FROM mine WHERE id = 70";
-    let origin = replab_model::cluster::command::CommandOrigin::User;
+    let origin = replab_cluster::command::CommandOrigin::User;
     let command = format!("sql p {blocked}").parse().unwrap();
     harness.session.submit(command, origin).unwrap();
     let is_blocked = |model: LabModel| {

@@ -1,8 +1,8 @@
 //! What a lesson shows of the programs that it runs.
 
-use replab_model::LabModel;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::lessons::script::Script;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::LabModel;
+use replab_lesson::script::Script;
 use replab_scenario::{Consent, Edition};
 
 use crate::support::built_in::script;

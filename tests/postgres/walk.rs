@@ -33,15 +33,16 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use replab_model::cluster::archive::ArchiveMode;
-use replab_model::cluster::command::{Command, CommandOrigin, RuleCommand};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::patroni::PatroniPlan;
-use replab_model::cluster::work::ledger::{WriteIds, ids_union};
-use replab_model::vocabulary::rng::SeededRng;
-use replab_model::vocabulary::text::shell_quote;
-use replab_model::{Lab, OpId, POSTGRES};
+use replab_cluster::command::{Command, CommandOrigin, RuleCommand};
+use replab_data::archive::ArchiveMode;
+use replab_data::nodes::topology::Topology;
+use replab_data::patroni::PatroniPlan;
+use replab_data::rng::SeededRng;
+use replab_data::text::shell_quote;
+use replab_data::work::write_ids::{WriteIds, ids_union};
+use replab_data::work::writer::WriterPlan;
+use replab_data::{OpId, POSTGRES};
+use replab_lab::Lab;
 use replab_ui::View;
 
 use self::repair::Goal;

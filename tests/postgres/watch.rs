@@ -1,9 +1,9 @@
 //! `watch` on real servers, against `psql`.
 
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::watch::comparison::Comparison;
-use replab_model::cluster::nodes::watch::{ServerRows, row_text};
-use replab_model::{Lab, LabModel};
+use replab_cluster::nodes::watch::comparison::Comparison;
+use replab_cluster::nodes::watch::{ServerRows, row_text};
+use replab_data::work::writer::WriterPlan;
+use replab_lab::{Lab, LabModel};
 use replab_pg::watch::{WATCH_ROW_LIMIT, WATCH_TIMEOUT};
 
 use crate::support::harness::{Harness, name};

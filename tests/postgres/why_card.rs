@@ -1,11 +1,11 @@
 //! `Y` and the Try line for the most common faults, on a screen of 80x24.
 
 use replab::app::sandboxes::prepare_view;
-use replab_model::cluster::command::{Command, WhyCommand};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::commands::why::diagnoses;
-use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::{Lab, LabModel};
+use replab_cluster::command::{Command, WhyCommand};
+use replab_control::commands::why::diagnoses;
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::{Lab, LabModel};
 use replab_ui::input::keys::{Intent, Key, KeyInput};
 
 use crate::support::harness::Harness;

@@ -1,9 +1,9 @@
 //! Built-in lessons, for tests that play them in a `Harness`.
 
-use replab_model::LabModel;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::script::Script;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::LabModel;
+use replab_lesson::script::Script;
 use replab_scenario::Edition;
 
 /// The names of a drill's variants. Another lesson has one, with an empty name.

@@ -6,7 +6,9 @@ mod table;
 
 use std::collections::BTreeMap;
 
-use replab_model::{Lab, LabStage, Stamp};
+use replab_cluster::LabStage;
+use replab_data::Stamp;
+use replab_lab::Lab;
 
 use self::frame::Frame;
 pub use self::table::CLAIMS;

@@ -1,8 +1,8 @@
 //! Makes hand-ins from messages, without a lab.
 
-use replab_model::Stamp;
-use replab_model::cluster::messages::Msg;
-use replab_model::lessons::script::HandIn;
+use replab_data::Stamp;
+use replab_lab::messages::Msg;
+use replab_lesson::script::HandIn;
 use replab_recording::{FORMAT, Header};
 
 /// The file that `play --hand-in` writes for these messages. `lab` tells one run from another; `started` is in

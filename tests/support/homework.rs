@@ -1,6 +1,7 @@
 //! A lesson for homework, and a student who plays it.
 
-use replab_model::cluster::messages::{Msg, Playback};
+use replab_lab::messages::Msg;
+use replab_lesson::playback::Playback;
 use replab_report::Report;
 use replab_report::learner::LearnerReport;
 use replab_scenario::StudentCopy;

@@ -2,9 +2,10 @@
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
-use replab_model::LabModel;
-use replab_model::cluster::journal::{EntryKind, Journal, JournalEntry, Tone};
-use replab_model::cluster::symptom::Symptom;
+use replab_cluster::journal::{EntryKind, Journal, JournalEntry};
+use replab_cluster::symptom::Symptom;
+use replab_data::tone::Tone;
+use replab_lab::LabModel;
 
 pub fn accepted(command: &str) -> EntryKind {
     EntryKind::Command(command.parse().unwrap())
@@ -94,7 +95,7 @@ impl HasJournal for LabModel<'_> {
     }
 }
 
-impl HasJournal for replab_model::Lab {
+impl HasJournal for replab_lab::Lab {
     fn journal_entries(&self) -> &Journal {
         &self.shared.journal
     }

@@ -1,19 +1,25 @@
 //! A lesson in a lab without servers.
 
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Playback, WriterPlan};
-use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::script::{Experiment, QueryRun, Script};
-use replab_model::vocabulary::ids::OpId;
-use replab_model::{NodeName, Stamp, update};
+use replab_cluster::effect::Effect;
+use replab_data::action::Action;
+use replab_data::experiment::Experiment;
+use replab_data::goal_query::QueryRun;
+use replab_data::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_data::nodes::sql_result::SqlResult;
+use replab_data::nodes::topology::Topology;
+use replab_data::outcome::{OpOutcome, OpOutput};
+use replab_data::work::writer::WriterPlan;
+use replab_data::{NodeName, OpId, Stamp};
+use replab_lab::messages::{LabConfig, Msg};
+use replab_lab::update;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::Script;
 
 use super::simulated::brought_up;
 
 /// A simulated lab: time advances with each message, and effects are collected.
 pub struct Lab {
-    pub model: replab_model::Lab,
+    pub model: replab_lab::Lab,
     pub at: u64,
     pub actions: Vec<(OpId, Action)>,
     pub queries: Vec<QueryRun>,
@@ -58,7 +64,7 @@ impl Lab {
         };
 
         let mut lab = Self {
-            model: replab_model::Lab::default(),
+            model: replab_lab::Lab::default(),
             at: 0,
             actions: Vec::new(),
             queries: Vec::new(),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Mutex;
 
-use replab_model::lessons::script::StepKind;
+use replab_lesson::script::StepKind;
 use replab_recording::RecordingIndex;
 use replab_report::Report;
 

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use replab_model::cluster::decisions::step_record::StepRecord;
-use replab_model::cluster::journal::EntryKind;
-use replab_model::vocabulary::text::clip_chars;
-use replab_model::{Lab, OpId, Stamp};
+use replab_cluster::decisions::step_record::StepRecord;
+use replab_cluster::journal::EntryKind;
+use replab_data::text::clip_chars;
+use replab_data::{OpId, Stamp};
+use replab_lab::Lab;
 use replab_recording::Entry;
 use replab_report::learner::LearnerReport;
 

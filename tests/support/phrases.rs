@@ -67,7 +67,7 @@ phrases! {
     "src/app/socket.rs" {
         OTHER_PROTOCOL = "use the replab that opened the lab";
     }
-    "src/model/commands/handover.rs" {
+    "src/control/commands/handover.rs" {
         WRITES_MAY_BE_LOST = "writes may be lost";
     }
     "src/app/socket/directory.rs" {
@@ -89,42 +89,42 @@ phrases! {
     "src/app/terminal/suspend.rs" {
         CANNOT_SUSPEND = "replab can't be suspended here";
     }
-    "src/model/cluster/command.rs" {
+    "src/cluster/command.rs" {
         DID_YOU_MEAN = "did you mean `{}`";
     }
-    "src/model/commands/admit.rs" {
+    "src/control/commands/admit.rs" {
         READ_ONLY = "this lab is read-only";
     }
-    "src/model/commands/lab.rs" {
+    "src/control/commands/lab.rs" {
     }
-    "src/model/commands/patroni.rs" {
+    "src/control/commands/patroni.rs" {
         LEASE_MAY_RENEW = "may still renew its lease";
     }
-    "src/model/commands/patroni/managed.rs" {
+    "src/control/commands/patroni/managed.rs" {
         PATRONI_DECIDES = "Patroni decides when to fail over";
     }
-    "src/model/lessons/playing.rs" {
+    "src/lesson/playing.rs" {
         LESSON_STOPS_AT = "the lesson stops here, at step {} of {}";
     }
-    "src/model/lessons/playing/feedback.rs" {
+    "src/lesson/playing/feedback.rs" {
         ON_NODE = "on {}, {}";
     }
-    "src/model/lessons/playing/your_turn.rs" {
+    "src/lesson/playing/your_turn.rs" {
         WRONG_NODE = "went to {}, but this step is for {}";
         WRONG_COMMAND = "this step asks for {}";
     }
-    "src/model/lessons/script/mistake.rs" {
+    "src/lesson/script/mistake.rs" {
         TWO_PRIMARIES = "Two primaries are accepting writes";
         ACKNOWLEDGED_WRITE = "acknowledged write";
         LOST_BY_PROMOTION = "{} had more WAL than {}; {} {} lost.";
     }
-    "src/model/cluster/lesson_policy.rs" {
+    "src/cluster/lesson_policy.rs" {
         NO_LAB_COMMANDS = "use the shell and SQL";
     }
-    "src/model/lessons/script/typed.rs" {
+    "src/lesson/script/typed.rs" {
         LOG_SAYS = "{}'s log says: {}";
     }
-    "src/model/update/observations.rs" {
+    "src/lab/update/observations.rs" {
         STALLED = "replab was stalled";
     }
     "src/pg/sql/files.rs" {

@@ -1,7 +1,8 @@
 //! Reads the messages of recordings, and writes recordings from messages that a test has edited.
 
-use replab_model::cluster::messages::Msg;
-use replab_model::{Lab, Stamp, apply};
+use replab_data::Stamp;
+use replab_lab::messages::Msg;
+use replab_lab::{Lab, apply};
 use replab_recording::{ChainLink, Entry, Header, RecordingChunk, encode_header, entries};
 
 pub fn messages(bytes: &[u8]) -> impl Iterator<Item = (Stamp, Msg)> {

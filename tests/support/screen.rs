@@ -5,8 +5,9 @@
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::buffer::Buffer;
-use replab_model::lessons::script::{Script, StepKind, StepProgress, StepResult};
-use replab_model::{Lab, NodeName};
+use replab_data::NodeName;
+use replab_lab::Lab;
+use replab_lesson::script::{Script, StepKind, StepProgress, StepResult};
 use replab_ui::panels::terminal::{Placement, Program, RunState, TerminalRequest};
 use replab_ui::view::{Panel, View};
 use replab_ui::{ColourMode, Shade};
@@ -145,7 +146,7 @@ pub fn shown_commands(screen: &str) -> Vec<(String, String)> {
             command.push('\n');
             command.push_str(line.trim_start());
         } else if let Some((node, command)) = line.trim_start().trim_start_matches("By hand ").split_once("$ ")
-            && node.parse::<replab_model::NodeName>().is_ok()
+            && node.parse::<replab_data::NodeName>().is_ok()
         {
             commands.push((node.to_owned(), command.to_owned()));
         }

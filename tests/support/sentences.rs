@@ -1,6 +1,6 @@
 //! Finds sentences that the screen begins, and neither finishes nor marks as cut.
 
-use replab_model::Lab;
+use replab_lab::Lab;
 use replab_ui::{Panel, View};
 
 use super::screen::{picture, view};

@@ -6,19 +6,23 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::failover::transactions::{RowChanges, TableChanges, TransactionCount};
-use replab_model::cluster::failover::wal_counts::{CountedWal, WalRange, WalReading, WalRequest};
-use replab_model::cluster::journal::{EntryKind, Journal};
-use replab_model::cluster::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput, Platform, WriterPlan};
-use replab_model::cluster::nodes::sample::{
+use replab_cluster::Group;
+use replab_cluster::command::CommandOrigin;
+use replab_cluster::effect::Effect;
+use replab_cluster::journal::{EntryKind, Journal};
+use replab_cluster::work::dumps::DumpDirectory;
+use replab_data::action::Action;
+use replab_data::failover::transactions::{RowChanges, TableChanges, TransactionCount};
+use replab_data::failover::wal_reading::{CountedWal, WalRange, WalReading, WalRequest};
+use replab_data::nodes::sample::{
     NodeObservation, NodeSettings, NodeState, Observation, ReceiverRow, Role, Sample, SenderRow, WaitingCommit,
 };
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::work::dumps::DumpDirectory;
-use replab_model::vocabulary::ids::OpId;
-use replab_model::{Group, Lsn, NodeName, Stamp, update};
+use replab_data::nodes::topology::Topology;
+use replab_data::outcome::{OpOutcome, OpOutput, Platform};
+use replab_data::work::writer::WriterPlan;
+use replab_data::{Lsn, NodeName, OpId, Stamp};
+use replab_lab::messages::{LabConfig, Msg};
+use replab_lab::update;
 
 use super::journal::HasJournal;
 
@@ -51,7 +55,7 @@ pub fn brought_up(identifiers: impl IntoIterator<Item = u64>) -> OpOutput {
 }
 
 pub struct Lab {
-    pub model: replab_model::Lab,
+    pub model: replab_lab::Lab,
     pub at: u64,
     /// How many rows the user has inserted in the WAL beyond each node's fork; None if that WAL is unreadable. A node
     /// that isn't listed only has a write of the lab's clients in each kilobyte.
@@ -68,7 +72,7 @@ impl Lab {
     pub fn of(topology: Topology, script: Option<&str>, disk_floor: u64) -> Self {
         let script = script.map(|text| replab_scenario::parse("test", text).unwrap().script);
         let mut lab = Self {
-            model: replab_model::Lab::default(),
+            model: replab_lab::Lab::default(),
             at: 0,
             own_rows: BTreeMap::new(),
         };

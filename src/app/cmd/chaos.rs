@@ -11,14 +11,16 @@ use std::time::{Duration, Instant};
 use color_eyre::eyre::Result;
 use replab_chaos::scenario::{COMMAND_TIMEOUT_MS, CommandLog};
 use replab_chaos::{Chaos, NodeRoles, invariants, patroni, primaries, repair, with_chaos_settings};
-use replab_model::cluster::command::{Command, CommandOrigin, HandoverCommand, Rate, RuleCommand, WorkloadCommand};
-use replab_model::cluster::failover::lineage::RejoinedBy;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::work::ledger;
-use replab_model::commands::admit::check_admission;
-use replab_model::vocabulary::text::count_with_noun;
-use replab_model::{LabModel, LabStage, Op, OpId, Shared};
+use replab_cluster::command::{Command, CommandOrigin, HandoverCommand, RuleCommand, WorkloadCommand};
+use replab_cluster::{LabStage, Op, Shared};
+use replab_control::commands::admit::check_admission;
+use replab_data::OpId;
+use replab_data::failover::histories::RejoinedBy;
+use replab_data::nodes::topology::Topology;
+use replab_data::text::count_with_noun;
+use replab_data::work::write_ids::count;
+use replab_data::work::writer::{Rate, WriterPlan};
+use replab_lab::LabModel;
 use replab_report::Report;
 use replab_report::chaos::{ActionOutcome, ActionReport, ChaosReport, RoundReport};
 
@@ -280,7 +282,7 @@ impl<'a> ChaosRun<'a> {
             if let Some(round) = self.report.rounds.last_mut() {
                 let ledger = &self.session.lab.groups[0].ledger;
                 round.acked = ledger.counts().acked;
-                round.guaranteed = ledger::count(&ledger.guaranteed);
+                round.guaranteed = count(&ledger.guaranteed);
                 let line = round.summary_line();
                 if self.options.args.journal {
                     self.print_line(&format_journal_since(&self.session.lab.shared, self.first_entry))?;

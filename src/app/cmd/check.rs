@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use color_eyre::eyre::Result;
-use replab_model::escape_control_chars;
+use replab_data::escape_control_chars;
 use replab_scenario::course::{BUILT_IN, COURSE_FILE, Course, is_course_file, is_extensions_file, read_extensions};
 use replab_scenario::{Consent, Diagnostics, LoadError, Severity};
 use serde_json::json;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use color_eyre::eyre::Result;
-use replab_model::escape_control_chars;
+use replab_data::escape_control_chars;
 use replab_runtime::docker::{self, Engine};
 use replab_runtime::process::clean as process_clean;
 use replab_runtime::{Leftover, RuntimeError, dumps, owner};

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use color_eyre::eyre::{Result, WrapErr};
 use index::{IndexEntry, relative_url};
-use replab_model::lessons::script::{ScreenWait, Script, Step};
+use replab_lesson::script::{ScreenWait, Script, Step};
 use replab_recording::rewrite;
 use replab_report::markup::text_direction;
 use replab_scenario::Scenario;

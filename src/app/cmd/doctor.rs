@@ -1,7 +1,7 @@
 //! What this machine offers: `replab doctor`, `replab image`, and the runtime preview on the start screen.
 
 use color_eyre::eyre::{Result, eyre};
-use replab_model::escape_control_chars;
+use replab_data::escape_control_chars;
 use replab_pg::versions;
 use replab_runtime::docker::{self, ConnectError, Engine, EngineState, Image};
 use replab_runtime::process::fetch::missing_time_zones_warning;

@@ -7,12 +7,12 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use color_eyre::eyre::{Result, bail};
-use replab_model::cluster::nodes::snapshot::ClusterSnapshot;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::replication::sync_rule::SyncRule;
-use replab_model::vocabulary::text::shell_quote_if_needed;
-use replab_model::{Lab, POSTGRES, escape_control_chars};
-use replab_pg::quote::is_setting_name;
+use replab_cluster::nodes::snapshot::ClusterSnapshot;
+use replab_data::nodes::topology::Topology;
+use replab_data::sync_rule::SyncRule;
+use replab_data::text::{is_setting_name, shell_quote_if_needed};
+use replab_data::{POSTGRES, escape_control_chars};
+use replab_lab::Lab;
 use replab_pg::{Secret, versions};
 use replab_report::eject::{EjectPlan, EjectedFile};
 

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use color_eyre::eyre::{Result, WrapErr, bail};
 use files::{FoundFile, find_files, skip};
+use replab_data::escape_control_chars;
 use replab_homework::render::{render_csv, render_gradebook, render_html, render_text, withheld_grades};
 use replab_homework::{
     GradedFile, Grades, GradingRules, Lessons, MAX_FILE_BYTES, SkippedFile, UnclearExtension, login_of_seat,
     replay_hand_in,
 };
-use replab_model::escape_control_chars;
 use replab_recording::read_header;
 use replab_scenario::Diagnostics;
 use replab_scenario::course::{Course, Extension, read_extensions};

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use color_eyre::eyre::{Result, WrapErr, bail};
 use hand_in_file::HandInFile;
+use replab_data::escape_control_chars;
+use replab_data::text::count_with_noun;
 use replab_homework::{normalize_name, replay_hand_in};
-use replab_model::escape_control_chars;
-use replab_model::lessons::script::HandIn;
-use replab_model::vocabulary::text::count_with_noun;
+use replab_lesson::script::HandIn;
 use replab_report::learner::LearnerReport;
 use replab_scenario::course::{AttemptRule, Course};
 use replab_scenario::{Consent, Diagnostics, Edition, LoadError, StudentCopy};

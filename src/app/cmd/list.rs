@@ -1,8 +1,8 @@
 //! `replab list`: the available lessons and recordings.
 
 use color_eyre::eyre::Result;
-use replab_model::lessons::script::Script;
-use replab_model::vocabulary::text::{escape_keeping_newlines, joined};
+use replab_data::text::{escape_keeping_newlines, joined};
+use replab_lesson::script::Script;
 use replab_recording::{Header, shipped};
 use replab_scenario::Scenario;
 use replab_scenario::course::CourseLesson;

@@ -5,7 +5,8 @@ use std::io::{self, ErrorKind, Write as _};
 use std::path::Path;
 
 use color_eyre::eyre::{Result, bail};
-use replab_model::vocabulary::text::{escape_control_chars, shell_quote_if_needed};
+use replab_data::escape_control_chars;
+use replab_data::text::shell_quote_if_needed;
 use replab_scenario::course::{is_course_file, lesson_files_in};
 use serde_json::json;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use color_eyre::eyre::{Result, bail};
-use replab_model::escape_control_chars;
+use replab_data::escape_control_chars;
 use replab_ui::class::notes::Notes;
 use replab_ui::input::keys::{Key, KeyInput};
 use tokio::time::interval;

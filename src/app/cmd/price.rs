@@ -1,7 +1,7 @@
 //! `replab price`: opens a lab, measures what each synchronous rule costs there, and prints only that table.
 
 use color_eyre::eyre::Result;
-use replab_model::cluster::nodes::topology::Topology;
+use replab_data::nodes::topology::Topology;
 
 use crate::app::headless::RunMode;
 use crate::app::{LabSpec, open_lab_then_start_screen};

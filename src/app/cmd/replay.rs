@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
-use replab_model::Lab;
+use replab_lab::Lab;
 use replab_recording::shipped::{self, SHIPPED};
 use replab_recording::{RecordingError, RecordingIndex, RecordingPlayer, rewrite};
 use replab_report::Report;

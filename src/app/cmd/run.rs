@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use color_eyre::eyre::{Result, bail};
 use futures_util::future::BoxFuture;
+use replab_data::escape_control_chars;
+use replab_data::text::shell_quote;
 use replab_drive::Endpoint;
-use replab_model::escape_control_chars;
-use replab_model::vocabulary::text::shell_quote;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};

@@ -1,9 +1,9 @@
 //! `replab do` and `replab share`: send a command to the running lab and print its reply.
 
 use color_eyre::eyre::{Result, WrapErr, bail};
-use replab_model::cluster::work::trace_report::EventReport;
-use replab_model::escape_control_chars;
-use replab_model::vocabulary::durations::format_trace_time;
+use replab_cluster::work::trace_report::EventReport;
+use replab_data::durations::format_trace_time;
+use replab_data::escape_control_chars;
 use replab_ui::input::keys;
 
 use crate::app::cmd::status::format_status;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use color_eyre::eyre::{Result, bail};
 use edit::Editor;
-use replab_model::{NodeName, escape_control_chars, lock_ignoring_poison};
+use replab_data::{NodeName, escape_control_chars, lock_ignoring_poison};
 use replab_runtime::{ShellInput, ShellOutput};
 use replab_ui::panels::terminal::Program;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};

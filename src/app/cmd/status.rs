@@ -1,11 +1,11 @@
 //! `replab status`: the state of the running lab's nodes, with the cause of each problem and warning.
 
 use color_eyre::eyre::{Result, bail};
-use replab_model::cluster::overload::OVERLOAD_NOTICE;
-use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::diagnosis::plan::recipe::RecipeLine;
-use replab_model::diagnosis::status::ClusterStatus;
-use replab_model::vocabulary::text::escape_keeping_newlines;
+use replab_cluster::overload::OVERLOAD_NOTICE;
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_control::diagnosis::plan::recipe::RecipeLine;
+use replab_control::diagnosis::status::ClusterStatus;
+use replab_data::text::escape_keeping_newlines;
 
 use crate::app::print::{print, print_json};
 use crate::app::socket::STATUS;

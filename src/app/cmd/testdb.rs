@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use color_eyre::eyre::Result;
+use replab_data::NodeName;
+use replab_data::nodes::topology::Topology;
+use replab_data::sync_rule::SyncRule;
+use replab_data::text::joined;
 use replab_drive::{Context, Endpoint};
-use replab_model::NodeName;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::replication::sync_rule::SyncRule;
-use replab_model::vocabulary::text::joined;
 use replab_pg::sql::application::{SUPERUSER, TEST_DATABASE};
 
 use super::run::{self, environment};

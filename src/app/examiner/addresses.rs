@@ -4,7 +4,9 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use replab_model::{Lab, LabStage, Node, NodeName};
+use replab_cluster::{LabStage, Node};
+use replab_data::NodeName;
+use replab_lab::Lab;
 use replab_pg::sql::{DATABASE, LESSON_ROLE};
 use replab_relay::tap::{PRIMARY, STANDBY, Taps};
 use tokio_util::task::AbortOnDropHandle;

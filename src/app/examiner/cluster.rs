@@ -4,10 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use replab_model::cluster::command::{Command, Sql};
-use replab_model::cluster::messages::Event;
-use replab_model::cluster::work::exam::{Grade, Trial};
-use replab_model::{Lab, Node, NodeName};
+use replab_cluster::Node;
+use replab_cluster::command::Command;
+use replab_data::NodeName;
+use replab_data::action::Sql;
+use replab_data::event::Event;
+use replab_data::work::exam::{Grade, Trial};
+use replab_lab::Lab;
 use replab_pg::Control;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use replab_cluster::Node;
+use replab_data::text::count_with_noun;
+use replab_data::{NodeName, escape_control_chars};
 use replab_exam::TrialReport;
 use replab_exam::changes::{RowChanges, is_column_name};
 use replab_exam::commits::History;
-use replab_model::vocabulary::text::count_with_noun;
-use replab_model::{Node, NodeName, escape_control_chars};
 use replab_pg::audit::Audit;
 use replab_pg::{Privileges, QueryLimits, ServerMessage, sql};
 use replab_scenario::regular_file;

@@ -3,8 +3,8 @@
 
 use std::fs;
 
+use replab_data::work::exam::{Grade, Trial};
 use replab_exam::TrialReport;
-use replab_model::cluster::work::exam::{Grade, Trial};
 use replab_relay::sockets;
 
 use super::addresses::ExamAddresses;

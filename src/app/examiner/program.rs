@@ -1,15 +1,15 @@
 //! The program under exam. Its process group never outlives replab, however replab exits.
 
 use std::collections::BTreeSet;
-use std::io::Write as _;
+use std::fs;
+use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
-use std::{fs, io};
 
-use replab_model::escape_control_chars;
+use replab_data::escape_control_chars;
 use replab_relay::sockets;
 use replab_runtime::owner::ProcStat;
 use rustix::process::{Pid, Signal, kill_process_group};

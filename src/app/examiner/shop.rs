@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use replab_cluster::command::{HandoverCommand, PRIMARY_HOST};
+use replab_data::event::Event;
+use replab_data::work::exam::{Grade, Trial};
+use replab_data::work::shop::ShopActivity;
 use replab_exam::TrialReport;
-use replab_model::cluster::command::{HandoverCommand, PRIMARY_HOST};
-use replab_model::cluster::messages::Event;
-use replab_model::cluster::work::exam::{Grade, Trial};
-use replab_model::cluster::work::shop::ShopActivity;
 use replab_pg::sql::DATABASE;
 use replab_relay::tap::PRIMARY;
 use tokio::sync::broadcast;

@@ -2,7 +2,7 @@
 //!
 //! # Adding a trial
 //!
-//! 1. In `src/model/cluster/work/exam.rs`, append a `Trial` variant and a row of `TRIALS`, in the same order. The
+//! 1. In `src/data/work/exam.rs`, append a `Trial` variant and a row of `TRIALS`, in the same order. The
 //!    command line takes its values from that table. Leave `DEFAULT_TRIAL_COUNT` as it is: another default trial would
 //!    change the order that each seed produces.
 //! 2. In this file, inject the fault in `inject_trial_fault`, and make sure that `repair_cluster`
@@ -16,15 +16,18 @@
 
 use std::time::Duration;
 
+use replab_cluster::Node;
+use replab_cluster::command::{Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand};
+use replab_cluster::replication::status::LinkStatus;
+use replab_data::NodeName;
+use replab_data::action::PowerAction;
+use replab_data::network::links::{LinkEnd, LinkFaultKind, LinkSelector};
+use replab_data::terms::Stream;
+use replab_data::work::exam::Trial;
 use replab_exam::WriteEffect;
 use replab_exam::changes::RowChanges;
 use replab_exam::evidence::{Evidence, Takeover};
-use replab_model::cluster::command::{Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction};
-use replab_model::cluster::network::links::{LinkEnd, LinkFaultKind, LinkSelector};
-use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::cluster::work::exam::Trial;
-use replab_model::vocabulary::terms::Stream;
-use replab_model::{Lab, LabModel, Node, NodeName};
+use replab_lab::{Lab, LabModel};
 use replab_pg::sql;
 use replab_relay::tap::{PRIMARY, Trap};
 use tokio::time::{sleep, timeout};

@@ -3,8 +3,10 @@
 //! Playback pauses while a text is read: that period has one frame. In a lesson, events that follow each other too
 //! quickly are drawn apart by repeating a frame.
 
-use replab_model::lessons::script::{Revision, Script, Step, StepProgress};
-use replab_model::{Group, Lab, LabStage, OpId, Stamp};
+use replab_cluster::{Group, LabStage};
+use replab_data::{OpId, Stamp};
+use replab_lab::Lab;
+use replab_lesson::script::{Revision, Script, Step, StepProgress};
 use replab_recording::RecordingIndex;
 use replab_ui::export::animation::Animation;
 use replab_ui::panels::lesson::page_text::{LessonText, current_lesson_text};

@@ -1,8 +1,8 @@
 //! The page's HTML. All user-written text goes through [`Markup`], which escapes it.
 
-use replab_model::cluster::command::Command;
-use replab_model::lessons::script::{QuizQuestion, Script, Step, StepKind, TranscriptEntry};
-use replab_model::vocabulary::text::count_with_noun;
+use replab_cluster::command::Command;
+use replab_data::text::count_with_noun;
+use replab_lesson::script::{QuizQuestion, Script, Step, StepKind, TranscriptEntry};
 use replab_report::markup::{Markup, text_direction};
 use replab_scenario::course::Language;
 use replab_scenario::recipes::Recipe;

@@ -1,6 +1,6 @@
 //! What the learner's progress means for a stage of the core path.
 
-use replab_model::lessons::script::{Drill, Script};
+use replab_lesson::script::{Drill, Script};
 use replab_scenario::course::{Course, Stage};
 use replab_ui::saved_progress::StageStatus;
 

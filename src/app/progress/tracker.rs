@@ -4,8 +4,8 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use replab_model::Lab;
-use replab_model::lessons::script::{Bookmark, Script, Step};
+use replab_lab::Lab;
+use replab_lesson::script::{Bookmark, Script, Step};
 use replab_scenario::course::Course;
 use replab_ui::saved_progress::{SavedProgress, StageStatus};
 

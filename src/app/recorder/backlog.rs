@@ -5,7 +5,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use replab_model::vocabulary::text::{shell_quote_if_needed, without_os_error_code};
+use replab_data::text::{shell_quote_if_needed, without_os_error_code};
 
 use super::EXTENSION;
 

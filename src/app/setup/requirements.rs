@@ -4,9 +4,9 @@
 use std::path::Path;
 
 use color_eyre::eyre::Result;
-use replab_model::POSTGRES;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::patroni::PatroniPlan;
+use replab_data::POSTGRES;
+use replab_data::nodes::topology::Topology;
+use replab_data::patroni::PatroniPlan;
 use replab_pg::versions::{self, VersionRequirement};
 use replab_runtime::RuntimeError;
 use replab_runtime::docker::{self, Engine, Image, ImageChoice};

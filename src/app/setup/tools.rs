@@ -1,8 +1,8 @@
 //! Patroni, etcd and HAProxy on this machine: whether a lab can get them, and which lessons can't be played without.
 
 use color_eyre::eyre::Result;
-use replab_model::cluster::patroni::PatroniPlan;
-use replab_model::vocabulary::text::{count_with_noun, joined};
+use replab_data::patroni::PatroniPlan;
+use replab_data::text::{count_with_noun, joined};
 use replab_runtime::process::fetch::tools::{InstalledTool, Source, Tool, Tools};
 use replab_runtime::{Dirs, RuntimeError, install, owner};
 use replab_scenario::Scenario;

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use replab_model::Lab;
-use replab_model::lessons::script::{QuizQuestion, Revision, Script};
+use replab_lab::Lab;
+use replab_lesson::script::{QuizQuestion, Revision, Script};
 use replab_ui::class::{ClassStatus, PairProgress, Poll};
 use serde::{Deserialize, Serialize};
 

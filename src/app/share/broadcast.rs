@@ -3,9 +3,10 @@
 //!
 //! Nothing else is sent, so notes, unused hints and the answer to an open question stay private.
 
-use replab_model::lessons::script::TranscriptEntry;
-use replab_model::vocabulary::text::joined;
-use replab_model::{Lab, Stamp};
+use replab_data::Stamp;
+use replab_data::text::joined;
+use replab_lab::Lab;
+use replab_lesson::script::TranscriptEntry;
 use replab_pg::secret::Secret;
 use replab_recording::keyframes::Mark;
 use replab_ui::View;

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use replab_model::lessons::script::{QuizQuestion, Script};
+use replab_lesson::script::{QuizQuestion, Script};
 use replab_runtime::hash::{FNV_BASIS, fnv};
 
 /// A report must fit into one request.

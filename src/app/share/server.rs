@@ -17,7 +17,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use replab_model::lock_ignoring_poison;
+use replab_data::lock_ignoring_poison;
 use replab_pg::secret::random_bytes;
 use replab_ui::class::ClassStatus;
 use rustix::process::{Resource, getrlimit};

@@ -4,10 +4,11 @@
 use std::io;
 use std::sync::Arc;
 
+use replab_cluster::command::ShellCommand;
+use replab_control::commands::admit;
+use replab_data::NodeName;
 use replab_drive::Context;
-use replab_model::cluster::command::ShellCommand;
-use replab_model::commands::admit;
-use replab_model::{Lab, NodeName};
+use replab_lab::Lab;
 use replab_runtime::{Shell, ShellOutput, ShellSpec};
 use replab_ui::panels::terminal::Program;
 use serde::{Deserialize, Serialize};

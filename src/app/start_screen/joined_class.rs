@@ -1,8 +1,8 @@
 //! `--join` on the start screen: whether the class was reached, and the teacher's lesson as the first choice.
 
 use color_eyre::eyre::Result;
-use replab_model::cluster::journal::Tone;
-use replab_model::vocabulary::text::capitalize;
+use replab_data::text::capitalize;
+use replab_data::tone::Tone;
 use replab_ui::next_lesson::NextLesson;
 use replab_ui::start_menu::{MenuEntry, MenuTarget, StartMenu};
 

@@ -1,8 +1,8 @@
 //! Builds the start screen's menu from the course, the learner's progress and the state of this machine.
 
 use color_eyre::eyre::Result;
-use replab_model::cluster::journal::Tone;
-use replab_model::vocabulary::text::{count_with_noun, joined};
+use replab_data::text::{count_with_noun, joined};
+use replab_data::tone::Tone;
 use replab_runtime::{Leftover, RuntimeError};
 use replab_ui::start_menu::{MenuEntry, MenuTarget, Page, StartMenu};
 
@@ -10,9 +10,8 @@ use super::lessons::CourseStatus;
 use super::{points, recordings};
 use crate::app::cmd::doctor;
 use crate::app::cmd::homework::AutomaticHandIns;
-use crate::app::progress;
-use crate::app::sandboxes;
 use crate::app::setup::tools::ToolGaps;
+use crate::app::{progress, sandboxes};
 use crate::cli::GlobalOptions;
 
 /// `notes` report the result of the previous choice. If there are any, they replace the warnings.

@@ -1,8 +1,8 @@
 //! Shows a student's points on the start screen, where lessons are handed in automatically.
 
 use color_eyre::eyre::Result;
-use replab_model::Stamp;
-use replab_model::vocabulary::text::count_with_noun;
+use replab_data::Stamp;
+use replab_data::text::count_with_noun;
 use replab_report::learner::LearnerReport;
 use replab_scenario::Scenario;
 use replab_scenario::course::Course;

@@ -8,7 +8,7 @@ use std::sync::{Condvar, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use crossterm::event::{Event, KeyCode, KeyEvent, KeyModifiers};
-use replab_model::lock_ignoring_poison;
+use replab_data::lock_ignoring_poison;
 use replab_ui::Shade;
 
 use super::tty::Tty;

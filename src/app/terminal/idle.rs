@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use replab_model::cluster::journal::EntryKind;
-use replab_model::lessons::script::{Script, StepProgress};
-use replab_model::{Lab, LabStage};
+use replab_cluster::LabStage;
+use replab_cluster::journal::EntryKind;
+use replab_lab::Lab;
+use replab_lesson::script::{Script, StepProgress};
 use tokio::time::Instant;
 
 /// How long nothing must have happened.
@@ -63,11 +64,11 @@ fn waits_for_reader(script: &Script) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use replab_model::Stamp;
-    use replab_model::cluster::messages::Msg;
-    use replab_model::cluster::nodes::sample::Observation;
-    use replab_model::cluster::nodes::topology::Topology;
-    use replab_model::lessons::script::Step;
+    use replab_data::Stamp;
+    use replab_data::nodes::sample::Observation;
+    use replab_data::nodes::topology::Topology;
+    use replab_lab::messages::Msg;
+    use replab_lesson::script::Step;
 
     use super::*;
 
@@ -114,11 +115,11 @@ mod tests {
         tokio::time::advance(IDLE_AFTER).await;
         assert!(timer.has_expired(&lab));
 
-        replab_model::update(&mut lab, Stamp(0), Msg::Observed(Observation::Overloaded(true)));
+        replab_lab::update(&mut lab, Stamp(0), Msg::Observed(Observation::Overloaded(true)));
         assert_eq!(lab.shared.journal.total_entries_written(), 1);
         assert!(timer.has_expired(&lab));
 
-        replab_model::update(&mut lab, Stamp(0), Msg::Stalled(3_000));
+        replab_lab::update(&mut lab, Stamp(0), Msg::Stalled(3_000));
         assert!(!timer.has_expired(&lab));
     }
 }

@@ -5,14 +5,13 @@
 //! right after an Escape, which is how Alt with a key is sent.
 
 use std::collections::VecDeque;
-use std::io;
 use std::sync::Mutex;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use crossterm::event::{Event, EventStream, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use futures_util::{Stream, StreamExt};
-use replab_model::lock_ignoring_poison;
+use replab_data::lock_ignoring_poison;
 use tokio::runtime;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};

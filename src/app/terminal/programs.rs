@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::ExitStatus;
 
 use pty_process::{OwnedReadPty, OwnedWritePty, Size};
-use replab_model::Lab;
+use replab_lab::Lab;
 use replab_ui::View;
 use replab_ui::input::keys::Key;
 use replab_ui::panels::terminal::{Emulator, Program, RunState, Terminal, TerminalId};

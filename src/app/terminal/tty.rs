@@ -11,7 +11,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use replab_model::lock_ignoring_poison;
+use replab_data::lock_ignoring_poison;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::OFlags;
 use rustix::termios::{QueueSelector, isatty, tcflush, tcgetpgrp, ttyname};

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use replab_model::cluster::archive::listing::{StoreListing, StoredBackup};
-use replab_model::cluster::messages::Event;
-use replab_model::cluster::nodes::sample::Observation;
-use replab_model::{NodeName, escape_control_chars};
+use replab_data::archive::listing::{StoreListing, StoredBackup};
+use replab_data::event::Event;
+use replab_data::nodes::sample::Observation;
+use replab_data::{NodeName, escape_control_chars};
 use replab_pg::control::{Control, ControlError};
 use replab_pg::overload::timeout;
 use replab_pg::{archive, sql};

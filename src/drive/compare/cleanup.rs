@@ -1,7 +1,7 @@
 //! Reverts a comparison's temporary changes, even if the comparison failed.
 
-use replab_model::cluster::work::comparison::{BenchTarget, ComparisonSubject};
-use replab_model::{NodeName, lock_ignoring_poison};
+use replab_data::work::comparison::{BenchTarget, ComparisonSubject};
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_pg::sql::compare;
 
 use crate::compare::query_with_local_commit;

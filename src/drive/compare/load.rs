@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
-use replab_model::lock_ignoring_poison;
+use replab_data::lock_ignoring_poison;
 use replab_pg::driver::{Driver, Statement};
 use replab_pg::secret::Secret;
 use replab_pg::sql::compare;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::work::comparison::ComparisonColumn;
+use replab_data::NodeName;
+use replab_data::work::comparison::ComparisonColumn;
 use replab_pg::sql::compare;
 
 use crate::Result;

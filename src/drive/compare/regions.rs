@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use replab_model::NodeName;
-use replab_model::cluster::network::regions::Regions;
-use replab_model::cluster::nodes::topology::RegionName;
-use replab_model::cluster::work::comparison::ComparisonColumn;
+use replab_data::NodeName;
+use replab_data::network::regions::Regions;
+use replab_data::nodes::topology::RegionName;
+use replab_data::work::comparison::ComparisonColumn;
 use replab_pg::control::Control;
 use replab_pg::polling::Polling;
 use replab_pg::sql::compare;

@@ -1,9 +1,9 @@
 //! The cost and durability of each synchronous rule, and of logical replication to other primaries, if any.
 
-use replab_model::NodeName;
-use replab_model::cluster::primaries::subscriptions::ResolvedSubscription;
-use replab_model::cluster::replication::sync_rule::SyncRule;
-use replab_model::cluster::work::comparison::BenchTarget;
+use replab_data::NodeName;
+use replab_data::primaries::ResolvedSubscription;
+use replab_data::sync_rule::SyncRule;
+use replab_data::work::comparison::BenchTarget;
 use replab_pg::quote::ident;
 use replab_pg::sql::{compare, ddl};
 

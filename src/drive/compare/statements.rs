@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
-use replab_model::cluster::work::comparison::ComparisonColumn;
+use replab_data::work::comparison::ComparisonColumn;
 use replab_pg::driver::{Driver, TECHNIQUES, Technique};
 use replab_relay::RelayStats;
 

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::nodes::sample::Role;
-use replab_model::cluster::work::comparison::ComparisonColumn;
+use replab_data::NodeName;
+use replab_data::nodes::sample::Role;
+use replab_data::work::comparison::ComparisonColumn;
 use replab_pg::sql::compare;
 use tokio::time::{Instant, sleep};
 

@@ -1,6 +1,6 @@
 //! What replication sends for the same 1,000 rows: right after a checkpoint, once more, and as rows to a subscriber.
 
-use replab_model::cluster::work::comparison::ComparisonColumn;
+use replab_data::work::comparison::ComparisonColumn;
 use replab_pg::sql::compare;
 
 use crate::Result;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use replab_model::NodeName;
+use replab_data::NodeName;
 use replab_pg::sql;
 
 use crate::polling::poll_until_accepted;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use replab_model::NodeName;
-use replab_model::cluster::command::PowerAction;
-use replab_model::cluster::failover::election::PollAnswer;
-use replab_model::cluster::messages::OpOutput;
+use replab_data::NodeName;
+use replab_data::action::PowerAction;
+use replab_data::failover::PollAnswer;
+use replab_data::outcome::OpOutput;
 use replab_pg::sql;
 use tokio::time::{Instant, sleep, timeout};
 

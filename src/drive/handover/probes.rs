@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use replab_model::NodeName;
+use replab_data::NodeName;
 use replab_observe::probe::probe_forever;
 use tokio::time::sleep;
 use tokio_util::sync::{CancellationToken, DropGuard};

@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::messages::{Milestone, OpOutput};
-use replab_model::cluster::nodes::sample::{Role, Sample};
-use replab_model::cluster::replication::sync_rule::SyncRule;
+use replab_data::NodeName;
+use replab_data::nodes::sample::{Role, Sample};
+use replab_data::outcome::{Milestone, OpOutput};
+use replab_data::sync_rule::SyncRule;
 use replab_pg::control::{Control, ControlError};
 use replab_pg::sql;
 use tokio::time::{Instant, sleep};
 
-use crate::polling::change_until_confirmed;
-use crate::polling::sample_until;
+use crate::polling::{change_until_confirmed, sample_until};
 use crate::subscriptions::failover;
 use crate::{ActionResult, Context, Failure, Operation, Result, link, rule};
 

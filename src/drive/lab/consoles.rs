@@ -9,12 +9,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use replab_model::cluster::command::Sql;
-use replab_model::cluster::command::action::SqlRights;
-use replab_model::cluster::messages::{Event, Milestone, OpOutput};
-use replab_model::cluster::nodes::sql_result::{SessionState, SqlResult};
-use replab_model::cluster::nodes::statements::Execution;
-use replab_model::{NodeName, lock_ignoring_poison};
+use replab_data::action::{Sql, SqlRights};
+use replab_data::event::Event;
+use replab_data::nodes::sql_result::{Execution, SessionState, SqlResult};
+use replab_data::outcome::{Milestone, OpOutput};
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_pg::console::{Console, Privileges, QueryLimits, QueryResponse, ServerMessage};
 use replab_pg::control::ControlError;
 use replab_pg::sql::learner;

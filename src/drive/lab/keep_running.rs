@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
-use replab_model::NodeName;
-use replab_model::cluster::primaries::subscriptions::ResolvedSubscription;
-use replab_model::vocabulary::text::shell_quote_if_needed;
+use replab_data::NodeName;
+use replab_data::primaries::ResolvedSubscription;
+use replab_data::text::shell_quote_if_needed;
 use replab_pg::conf::{self, Upstream};
 use replab_pg::sql::{self, CONTROL_ROLE, DATABASE};
 

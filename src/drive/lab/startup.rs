@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::try_join;
-use replab_model::NodeName;
-use replab_model::cluster::nodes::topology::{NodePlan, Topology, lab_identity_text};
+use replab_data::NodeName;
+use replab_data::nodes::topology::{NodePlan, Topology, lab_identity_text};
 use replab_pg::conf::{self, Setting};
 use replab_pg::control::Control;
 use replab_pg::secret::Secret;

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use replab_model::NodeName;
+use replab_data::NodeName;
 
 use crate::link::{self, Link, client_link_ends, describe_faults};
 use crate::workload::ClientConfig;

@@ -7,9 +7,9 @@ use std::collections::btree_map::Entry;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::MutexGuard;
 
-use replab_model::cluster::network::links::Traffic;
-use replab_model::cluster::nodes::topology::RegionName;
-use replab_model::{NodeName, lock_ignoring_poison};
+use replab_data::network::links::Traffic;
+use replab_data::nodes::topology::RegionName;
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_pg::control::ApplicationLogin;
 use replab_pg::{conf, sql};
 use replab_relay::{DialTarget, ListenAddress};

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::nodes::sample::NodeObservation;
+use replab_data::NodeName;
+use replab_data::nodes::sample::NodeObservation;
 use replab_observe::{skipping_interval, tick_unless_stopped};
 use replab_pg::sql;
 use replab_relay::RelayStats;

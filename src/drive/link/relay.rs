@@ -2,10 +2,10 @@
 
 use std::net::Ipv4Addr;
 
-use replab_model::cluster::network::links::{DirectionFaults, LinkDelay, LinkEnd, LinkFaultKind, Links, Traffic};
-use replab_model::cluster::network::regions::Regions;
-use replab_model::cluster::nodes::topology::RegionName;
-use replab_model::{NodeName, OpId};
+use replab_data::network::links::{DirectionFaults, LinkDelay, LinkEnd, LinkFaultKind, Links, Traffic};
+use replab_data::network::regions::Regions;
+use replab_data::nodes::topology::RegionName;
+use replab_data::{NodeName, OpId};
 use replab_relay::{DialTarget, ListenAddress, Relay, RelayFaults, RelaySite, RelayStats};
 use replab_runtime::AnyRuntime;
 use tokio::sync::{OnceCell, watch};

@@ -1,6 +1,6 @@
 //! Linux shell commands that would make the same change to a link between real servers. The lab's own relays need none.
 
-use replab_model::cluster::network::links::{DirectionFaults, LinkEnd, Links};
+use replab_data::network::links::{DirectionFaults, LinkEnd, Links};
 
 pub(crate) fn commands_for_fault_change(pair: &(LinkEnd, LinkEnd), before: &Links, after: &Links) -> Vec<String> {
     let (a, b) = pair;
@@ -57,7 +57,7 @@ fn netem_command(from: &LinkEnd, faults: DirectionFaults) -> String {
 
 #[cfg(test)]
 mod tests {
-    use replab_model::cluster::network::links::LinkFaultKind;
+    use replab_data::network::links::LinkFaultKind;
 
     use super::*;
 

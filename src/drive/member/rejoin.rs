@@ -2,7 +2,7 @@
 //!
 //! Rejoining discards whatever only this node has, so the lab first counts what will be lost. The user's own rows have
 //! been saved by then (`dump.rs`).
-//! `model/commands/member/rejoin.rs` validates the command, chooses the source and describes the result.
+//! `control/commands/member/rejoin.rs` validates the command, chooses the source and describes the result.
 //!
 //! # Phases
 //!
@@ -42,11 +42,11 @@ use std::time::Duration;
 
 use count::{CountResult, read_running_node};
 use futures_util::future::try_join3;
-use replab_model::cluster::command::RejoinMethod;
-use replab_model::cluster::failover::lineage::{Divergence, HistoryPair, Rejoined};
-use replab_model::cluster::failover::wal_counts::WalWork;
-use replab_model::cluster::messages::{Milestone, OpOutput};
-use replab_model::{Lsn, NodeName};
+use replab_data::action::RejoinMethod;
+use replab_data::failover::histories::{Divergence, HistoryPair, Rejoined};
+use replab_data::failover::wal_reading::WalWork;
+use replab_data::outcome::{Milestone, OpOutput};
+use replab_data::{Lsn, NodeName};
 use replab_pg::conf::{Setting, Upstream};
 use replab_pg::control::Control;
 use replab_pg::{programs, sql};

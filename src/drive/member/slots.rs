@@ -1,9 +1,9 @@
 //! The slots of a node that is a standby again: the lab drops its own where they are not used any more, and keeps those
 //! of other programs.
 
-use replab_model::cluster::messages::Event;
-use replab_model::cluster::nodes::sample::{OtherSlots, Sample};
-use replab_model::{NodeName, lock_ignoring_poison};
+use replab_data::event::Event;
+use replab_data::nodes::sample::{OtherSlots, Sample};
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_pg::control::{Control, ControlError};
 use replab_pg::sql;
 

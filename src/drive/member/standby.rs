@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::messages::OpOutput;
-use replab_model::cluster::nodes::sample::NodeObservation;
+use replab_data::NodeName;
+use replab_data::nodes::sample::NodeObservation;
+use replab_data::outcome::OpOutput;
 use replab_pg::conf::{self, Setting, Upstream};
 use replab_pg::control::{Control, sanitized_statement};
 use replab_pg::polling::Polling;

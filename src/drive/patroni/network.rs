@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use replab_model::NodeName;
-use replab_model::cluster::patroni::etcd_name;
+use replab_data::NodeName;
+use replab_data::patroni::etcd_name;
 use replab_pg::sql::CONTROL_ROLE;
 use replab_relay::proxy::{Proxy, Route};
 

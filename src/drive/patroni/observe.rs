@@ -3,11 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::patroni::Service;
-use replab_model::cluster::patroni::log::message_in;
-use replab_model::cluster::patroni::observations::PatroniObservation;
-use replab_model::cluster::patroni::recent_log::is_routine;
+use replab_data::NodeName;
+use replab_data::patroni::log::{is_routine, message_in};
+use replab_data::patroni::{PatroniObservation, Service};
 
 use super::Patroni;
 use crate::Context;

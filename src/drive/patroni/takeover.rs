@@ -7,11 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use replab_model::cluster::patroni::log::fatal_error_in;
-use replab_model::cluster::patroni::observations::PatroniObservation;
-use replab_model::cluster::patroni::{PatroniPlan, SCOPE, Service};
-use replab_model::vocabulary::terms::Stream;
-use replab_model::{NodeName, lock_ignoring_poison};
+use replab_data::patroni::log::fatal_error_in;
+use replab_data::patroni::{PatroniObservation, PatroniPlan, SCOPE, Service};
+use replab_data::terms::Stream;
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_pg::conf::Setting;
 use replab_pg::patroni::{self as config, MemberConfig};
 use replab_pg::polling::Polling;

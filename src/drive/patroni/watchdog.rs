@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::patroni::observations::{PatroniObservation, WatchdogEvent};
+use replab_data::NodeName;
+use replab_data::patroni::{PatroniObservation, WatchdogEvent};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::net::unix::pipe;
 use tokio::time::sleep;

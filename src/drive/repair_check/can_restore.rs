@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use replab_model::cluster::restore::BackupName;
-use replab_model::cluster::work::ledger::{count, ids_difference};
-use replab_model::lessons::script::{ExperimentRequest, FailureKind};
-use replab_model::vocabulary::text::count_with_noun;
+use replab_data::experiment::{ExperimentRequest, FailureKind};
+use replab_data::restore::BackupName;
+use replab_data::text::count_with_noun;
+use replab_data::work::write_ids::{count, ids_difference};
 use replab_pg::sql::repair_check as sql;
 use replab_pg::trial_restore;
 

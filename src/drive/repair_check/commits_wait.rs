@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::lessons::script::FailureKind;
-use replab_model::vocabulary::text::joined;
+use replab_data::NodeName;
+use replab_data::experiment::FailureKind;
+use replab_data::text::joined;
 use replab_pg::secret::Secret;
 use replab_pg::sql::{DATABASE, LESSON_ROLE, NUDGE, WRITER_ROLE, repair_check as sql};
 use tokio::time::sleep;

@@ -1,7 +1,7 @@
 //! Checks that a subscriber would also get the changes that the test can't make and take back: a TRUNCATE, or a value
 //! that would stop the subscription.
 
-use replab_model::lessons::script::FailureKind;
+use replab_data::experiment::FailureKind;
 use replab_pg::sql::test_rows::{self, UserTable};
 
 use super::test_session::TestSession;

@@ -1,8 +1,8 @@
 //! Logs in like one of the lab's clients, and checks that it couldn't write. It writes nothing, because the node's data
 //! may be evidence. The model leaves out the nodes that the clients can't reach.
 
-use replab_model::NodeName;
-use replab_model::lessons::script::FailureKind;
+use replab_data::NodeName;
+use replab_data::experiment::FailureKind;
 use replab_pg::sql::{DATABASE, WRITER_ROLE, repair_check as sql};
 
 use super::test_session::TestSession;

@@ -1,9 +1,10 @@
 //! Compares the cluster with the acknowledged writes, and with its rows and healthy nodes from before the task.
 
-use replab_model::NodeName;
-use replab_model::cluster::work::ledger::{WRITES_TABLE, count, ids_difference};
-use replab_model::lessons::script::{ExperimentRequest, FailureKind};
-use replab_model::vocabulary::text::count_with_noun;
+use replab_data::NodeName;
+use replab_data::experiment::{ExperimentRequest, FailureKind};
+use replab_data::names::WRITES_TABLE;
+use replab_data::text::count_with_noun;
+use replab_data::work::write_ids::{count, ids_difference};
 use replab_pg::sql::repair_check as sql;
 use replab_pg::sql::test_rows::UserTable;
 

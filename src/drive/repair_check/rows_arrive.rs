@@ -2,10 +2,10 @@
 //!
 //! A standby replays all tables or none, so one row is enough for it. A subscriber is tested table by table.
 
-use replab_model::NodeName;
-use replab_model::cluster::nodes::sample::Role;
-use replab_model::cluster::nodes::setup::SampledSubscription;
-use replab_model::lessons::script::FailureKind;
+use replab_data::NodeName;
+use replab_data::experiment::FailureKind;
+use replab_data::nodes::sample::Role;
+use replab_data::nodes::setup::SampledSubscription;
 use replab_pg::polling::Polling;
 use replab_pg::sql::repair_check as sql;
 use replab_pg::sql::test_rows::UserTable;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::lessons::script::FailureKind;
+use replab_data::NodeName;
+use replab_data::experiment::FailureKind;
 use replab_pg::sql::repair_check as sql;
 
 use super::{POLL_INTERVAL, TestResult, control_of, refusal};

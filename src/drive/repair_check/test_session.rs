@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use replab_model::NodeName;
+use replab_data::NodeName;
 use replab_pg::console::{Console, QueryLimits};
 use replab_pg::control::ServerError;
 use replab_pg::overload;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::archive::segment::Segment;
-use replab_model::lessons::script::FailureKind;
-use replab_model::vocabulary::text::format_bytes;
+use replab_data::NodeName;
+use replab_data::archive::segment::Segment;
+use replab_data::experiment::FailureKind;
+use replab_data::text::format_bytes;
 use replab_pg::sql::{NUDGE, archive, repair_check as sql};
 
 use super::{PATIENCE, POLL_INTERVAL, TestResult, control_of, refusal, refusal_with_log};

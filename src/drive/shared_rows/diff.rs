@@ -12,8 +12,8 @@ mod examples;
 mod rows;
 
 use futures_util::future::join;
-use replab_model::NodeName;
-use replab_model::cluster::primaries::shared_rows::DiffResult;
+use replab_data::NodeName;
+use replab_data::primaries::shared_rows::DiffResult;
 use replab_pg::sql::fingerprints::{Fingerprint, SESSION};
 use replab_pg::sql::rows::decode_selected_rows;
 use replab_pg::sql::tables::Table;

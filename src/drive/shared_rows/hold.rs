@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use replab_model::NodeName;
+use replab_data::NodeName;
 use replab_pg::sql::{fingerprints, hold, waits};
 use tokio::time::Instant;
 

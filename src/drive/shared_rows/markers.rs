@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use replab_model::NodeName;
+use replab_data::NodeName;
 use tokio::time::Instant;
 
 use crate::polling::{POLL_INTERVAL, poll_until_true};

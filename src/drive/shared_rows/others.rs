@@ -1,8 +1,8 @@
 //! After a conflict or a repair between two primaries, compares both with the others.
 
-use replab_model::cluster::messages::OpOutput;
-use replab_model::cluster::nodes::topology::GroupName;
-use replab_model::cluster::primaries::shared_rows::{DiffResult, ReplicationPair};
+use replab_data::nodes::topology::GroupName;
+use replab_data::outcome::OpOutput;
+use replab_data::primaries::shared_rows::{DiffResult, ReplicationPair};
 
 use super::{compare_item_copies, diff, peer_servers_of, read_conflict_counters, wait_which_writes_arrive};
 use crate::{Operation, Result};

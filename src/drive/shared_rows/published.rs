@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use replab_model::NodeName;
-use replab_model::cluster::messages::{Event, OpOutput};
-use replab_model::cluster::nodes::topology::GroupName;
-use replab_model::cluster::primaries::row_checks::CheckProgress;
-use replab_model::cluster::primaries::shared_rows::{ALL_TABLES, DiffResult, ITEMS, ReplicationPair};
+use replab_data::NodeName;
+use replab_data::event::Event;
+use replab_data::nodes::topology::GroupName;
+use replab_data::outcome::OpOutput;
+use replab_data::primaries::shared_rows::{ALL_TABLES, CheckProgress, DiffResult, ITEMS, ReplicationPair};
 use replab_pg::sql::{shared_rows, tables};
 
 use super::tables::{Catalogs, is_users};

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::cluster::primaries::shared_rows::{DiffResult, ITEMS, ReplicationPair};
-use replab_model::cluster::work::dumps::DumpRequest;
-use replab_model::vocabulary::text::joined;
+use replab_data::primaries::shared_rows::{DiffResult, ITEMS, ReplicationPair};
+use replab_data::text::joined;
+use replab_data::work::dumps::DumpRequest;
 use replab_pg::sql::rows::{RowSelection, TextRows, decode_selected_rows};
 use replab_pg::sql::tables::Table;
 use replab_pg::sql::{self, constraints, fingerprints, shared_rows};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::NodeName;
-use replab_model::cluster::primaries::shared_rows::{ALL_TABLES, ITEMS};
-use replab_model::vocabulary::text::joined;
+use replab_data::NodeName;
+use replab_data::primaries::shared_rows::{ALL_TABLES, ITEMS};
+use replab_data::text::joined;
 use replab_pg::sql::rows::RowSelection;
 use replab_pg::sql::tables::{self, Table, Tables, tables_holding_rows_of};
 

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use replab_model::cluster::work::other_writers::turns_synchronous_commit_off;
-use replab_model::{NodeName, lock_ignoring_poison};
+use replab_data::work::commit_level::turns_synchronous_commit_off;
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_runtime::{Shell, ShellInput, ShellSpec};
 use tokio::sync::mpsc;
 

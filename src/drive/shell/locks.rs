@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::nodes::sample::NodeObservation;
-use replab_model::cluster::nodes::session_waits::BlockedSession;
+use replab_data::NodeName;
+use replab_data::nodes::inspection::BlockedSession;
+use replab_data::nodes::sample::NodeObservation;
 use replab_pg::sql::waits::BLOCKED_SESSIONS;
 use replab_runtime::Shell;
 

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
-use replab_model::cluster::messages::Event;
-use replab_model::cluster::nodes::psql::{ConnectionId, PsqlEvent};
-use replab_model::{NodeName, lock_ignoring_poison};
+use replab_data::event::Event;
+use replab_data::nodes::psql::{ConnectionId, PsqlEvent};
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_pg::conf;
 use replab_pg::quote::conninfo_value;
 use replab_pg::sql::{DATABASE, LESSON_ROLE, learner};

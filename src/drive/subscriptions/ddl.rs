@@ -17,11 +17,11 @@ use std::time::Duration;
 
 use comparison::{Attempt, ServerChange, Snapshot};
 use futures_util::future::{join_all, try_join_all};
-use replab_model::NodeName;
-use replab_model::cluster::messages::OpOutput;
-use replab_model::cluster::primaries::schema_change::SchemaChange;
-use replab_model::cluster::primaries::subscriptions::ResolvedSubscription;
-use replab_model::vocabulary::text::joined;
+use replab_data::NodeName;
+use replab_data::outcome::OpOutput;
+use replab_data::primaries::ResolvedSubscription;
+use replab_data::primaries::schema_change::SchemaChange;
+use replab_data::text::joined;
 use replab_pg::sql::tables::Table;
 use replab_pg::sql::{ddl, hold, shared_rows, waits};
 use tokio::time::Instant;

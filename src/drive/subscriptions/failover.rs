@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use replab_model::cluster::messages::OpOutput;
-use replab_model::cluster::nodes::sample::Role;
-use replab_model::cluster::primaries::subscriptions::ResolvedSubscription;
-use replab_model::{Lsn, NodeName, lock_ignoring_poison};
+use replab_data::nodes::sample::Role;
+use replab_data::outcome::OpOutput;
+use replab_data::primaries::ResolvedSubscription;
+use replab_data::{Lsn, NodeName, lock_ignoring_poison};
 use replab_pg::conf::{SYNC_SLOTS, Setting};
 use replab_pg::control::Control;
 use replab_pg::polling::Polling;

@@ -3,8 +3,9 @@
 use std::iter::once;
 
 use csv::{Terminator, WriterBuilder};
-use replab_model::cluster::decisions::step_record::Solver;
-use replab_model::vocabulary::text::{escape_control_chars, joined};
+use replab_cluster::decisions::step_record::Solver;
+use replab_data::escape_control_chars;
+use replab_data::text::joined;
 
 use super::{files, flags};
 use crate::{Grades, LessonResults, Student};

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use replab_model::escape_control_chars;
+use replab_data::escape_control_chars;
 use replab_pg::control::{DatabaseCatalog, Relation};
 
 use super::heap::{self, Change};

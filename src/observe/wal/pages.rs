@@ -2,8 +2,8 @@
 
 use std::ops::ControlFlow;
 
-use replab_model::Lsn;
-use replab_model::cluster::archive::segment::{SEGMENT_BYTES, Segment};
+use replab_data::Lsn;
+use replab_data::archive::segment::{SEGMENT_BYTES, Segment};
 
 use super::record::{Cursor, HEADER_BYTES, Record};
 

@@ -1,6 +1,6 @@
 //! The parts of one WAL record (`xlogrecord.h`).
 
-use replab_model::Lsn;
+use replab_data::Lsn;
 
 pub(super) const HEADER_BYTES: usize = 24;
 

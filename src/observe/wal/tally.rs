@@ -3,11 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::ControlFlow;
 
-use replab_model::Lsn;
-use replab_model::cluster::failover::transactions::{
-    MAX_LISTED, RowChanges, TableChanges, Transaction, TransactionCount,
-};
-use replab_model::cluster::failover::wal_counts::CountedWal;
+use replab_data::Lsn;
+use replab_data::failover::transactions::{MAX_LISTED, RowChanges, TableChanges, Transaction, TransactionCount};
+use replab_data::failover::wal_reading::CountedWal;
 
 use super::catalog::{Catalog, CatalogUpdate, Kind};
 use super::heap::Change;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::escape_control_chars;
-use replab_model::vocabulary::passwords::without_passwords;
+use replab_data::escape_control_chars;
+use replab_data::nodes::sql_result::SqlResult;
+use replab_data::passwords::without_passwords;
 
 use super::{Assignment, Facts, HbaRule, SettingRow, State, file_name};
 

@@ -1,6 +1,6 @@
 //! Compares a value in a configuration file with the one in force (manual, "Parameter Names and Values").
 
-use replab_model::vocabulary::units::{SIZES, TIMES, unit_factor};
+use replab_data::units::{SIZES, TIMES, unit_factor};
 
 use super::SettingRow;
 

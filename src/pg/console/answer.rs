@@ -2,9 +2,8 @@
 
 use std::time::{Instant, SystemTime};
 
-use replab_model::cluster::nodes::sql_result::{SessionState, SqlResult};
-use replab_model::cluster::nodes::statements::Execution;
-use replab_model::escape_control_chars;
+use replab_data::escape_control_chars;
+use replab_data::nodes::sql_result::{Execution, SessionState, SqlResult};
 
 use super::{QueryLimits, QueryResponse, ServerMessage};
 use crate::classify::{Frame, parse_error_fields};

@@ -3,11 +3,10 @@
 use std::io::{Read as _, read_to_string};
 
 use flate2::read::GzDecoder;
-use replab_model::cluster::archive::ArchiveMode;
-use replab_model::cluster::archive::archiver::{ArchiverSample, CommandKind};
-use replab_model::cluster::archive::listing::{StoreListing, StoredBackup};
-use replab_model::cluster::archive::segment::{SEGMENT_BYTES, Segment};
-use replab_model::escape_control_chars;
+use replab_data::archive::listing::{StoreListing, StoredBackup};
+use replab_data::archive::segment::{SEGMENT_BYTES, Segment};
+use replab_data::archive::{ArchiveMode, ArchiverSample, CommandKind};
+use replab_data::escape_control_chars;
 use tokio_postgres::Row;
 
 use crate::archive::command_kind;

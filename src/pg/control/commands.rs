@@ -3,17 +3,17 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use replab_model::cluster::nodes::standby_settings::AT_LEAST;
-use replab_model::cluster::work::ledger::WriteIds;
-use replab_model::cluster::work::node_rows::NodeReading;
-use replab_model::{Lsn, escape_control_chars};
+use replab_data::nodes::standby_settings::AT_LEAST;
+use replab_data::text::is_setting_name;
+use replab_data::work::node_rows::NodeReading;
+use replab_data::work::write_ids::WriteIds;
+use replab_data::{Lsn, escape_control_chars};
 
 use crate::conf::{RECOVERY_TARGETS, Setting};
 use crate::control::sample::query_server_identity;
 use crate::control::session::{ControlSession, ServerIdentity};
 use crate::control::setup::parse_history_line;
 use crate::control::{Control, ControlError, with_timeout};
-use crate::quote::is_setting_name;
 use crate::secret::Passwords;
 use crate::sql;
 

@@ -5,9 +5,9 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use replab_model::escape_control_chars;
-use replab_model::vocabulary::error_report::{ErrorKind, ErrorReport};
-use replab_model::vocabulary::text::describe_error;
+use replab_data::error_report::{ErrorKind, ErrorReport};
+use replab_data::escape_control_chars;
+use replab_data::text::describe_error;
 
 use crate::connect::ConnectError;
 

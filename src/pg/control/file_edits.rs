@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::cluster::nodes::inspection::{UnappliedEdit, UnappliedReason};
-use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::{escape_control_chars, lock_ignoring_poison};
+use replab_data::nodes::inspection::{UnappliedEdit, UnappliedReason};
+use replab_data::nodes::sql_result::SqlResult;
+use replab_data::{escape_control_chars, lock_ignoring_poison};
 
 use crate::config_files::listing::{self, describe_removal, describe_state};
 use crate::config_files::{Assignment, Facts, State, file_name};

@@ -1,12 +1,12 @@
 //! Inspects a server: what its processes wait for, and how far a subscription has come at both of its ends.
 
-use replab_model::cluster::nodes::inspection::{
+use replab_data::escape_control_chars;
+use replab_data::nodes::inspection::{
     Inspection, OLD_XMIN_AGE, PublisherState, Session, SubscriptionProgress, TableComparison, Tables, Wait, WaitKind,
     XminHolder,
 };
-use replab_model::cluster::nodes::sample::LockWait;
-use replab_model::cluster::nodes::setup::SampledSubscription;
-use replab_model::escape_control_chars;
+use replab_data::nodes::sample::LockWait;
+use replab_data::nodes::setup::SampledSubscription;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio_postgres::Row;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use replab_model::cluster::work::commit_level::{DefaultLevel, LevelSource};
-use replab_model::vocabulary::terms::CommitLevel;
+use replab_data::terms::CommitLevel;
+use replab_data::work::commit_level::{DefaultLevel, LevelSource};
 
 use crate::control::ControlError;
 use crate::control::sample::column_value;

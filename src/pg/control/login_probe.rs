@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
-use replab_model::cluster::log::known_errors::{Remedy, find_client_error};
+use replab_data::log::known_errors::{Remedy, find_client_error};
 
 use crate::connect::PgConnection;
 use crate::control::session::ControlSession;

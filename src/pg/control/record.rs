@@ -3,7 +3,7 @@
 
 use std::str::FromStr;
 
-use replab_model::escape_control_chars;
+use replab_data::escape_control_chars;
 
 use super::ControlError;
 

@@ -4,14 +4,12 @@ use std::cmp::Reverse;
 use std::fmt::Display;
 use std::time::{Duration, Instant, SystemTime};
 
-use replab_model::cluster::nodes::sample::{
-    NodeSettings, ReceiverRow, Role, Sample, SenderRow, SlotRow, WaitingCommit,
-};
-use replab_model::cluster::nodes::setup::{SampledSubscription, Setup};
-use replab_model::cluster::nodes::standby_settings::AT_LEAST;
-use replab_model::vocabulary::terms::WalStatus;
-use replab_model::vocabulary::units::{self, Units};
-use replab_model::{Lsn, escape_control_chars};
+use replab_data::nodes::sample::{NodeSettings, ReceiverRow, Role, Sample, SenderRow, SlotRow, WaitingCommit};
+use replab_data::nodes::setup::{SampledSubscription, Setup};
+use replab_data::nodes::standby_settings::AT_LEAST;
+use replab_data::terms::WalStatus;
+use replab_data::units::{self, Units};
+use replab_data::{Lsn, escape_control_chars};
 use serde::Deserialize;
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;

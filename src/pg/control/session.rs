@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Instant, SystemTime};
 
-use replab_model::cluster::archive::ArchiveMode;
-use replab_model::cluster::nodes::recovery::RecoveryTarget;
-use replab_model::cluster::nodes::sample::NodeSettings;
-use replab_model::cluster::nodes::setup::{DataCopy, Source};
-use replab_model::cluster::work::commit_level::DefaultLevel;
-use replab_model::{Lsn, escape_control_chars, lock_ignoring_poison};
+use replab_data::archive::ArchiveMode;
+use replab_data::nodes::recovery::RecoveryTarget;
+use replab_data::nodes::sample::NodeSettings;
+use replab_data::nodes::setup::{DataCopy, Source};
+use replab_data::work::commit_level::DefaultLevel;
+use replab_data::{Lsn, escape_control_chars, lock_ignoring_poison};
 use tokio::sync::OnceCell;
 use tokio_postgres::{Client, Error, Row, SimpleQueryMessage, Statement, ToStatement};
 

@@ -1,8 +1,8 @@
 //! Reads the parts of a sample that say how a server is set up.
 
-use replab_model::cluster::nodes::recovery::RecoveryTarget;
-use replab_model::cluster::nodes::setup::{DataCopy, SampledSubscription, Source};
-use replab_model::{Lsn, escape_control_chars};
+use replab_data::nodes::recovery::RecoveryTarget;
+use replab_data::nodes::setup::{DataCopy, SampledSubscription, Source};
+use replab_data::{Lsn, escape_control_chars};
 use tokio_postgres::Row;
 
 use crate::conninfo::Conninfo;

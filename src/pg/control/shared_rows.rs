@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use replab_model::cluster::primaries::row_changes::WriterChanges;
-use replab_model::{NodeName, escape_control_chars};
+use replab_data::primaries::row_changes::WriterChanges;
+use replab_data::{NodeName, escape_control_chars};
 use tokio::time::{Instant, sleep};
 use tokio_postgres::{Error, Row};
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::cluster::nodes::sample::{SubscriberSample, SubscriptionRow};
-use replab_model::escape_control_chars;
+use replab_data::escape_control_chars;
+use replab_data::nodes::sample::{SubscriberSample, SubscriptionRow};
 use tokio_postgres::{Error, Row};
 
 use crate::control::{Control, ControlError};

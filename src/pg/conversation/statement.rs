@@ -4,10 +4,10 @@
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
 
+use replab_data::escape_control_chars;
+use replab_data::sql::{self, TokenKind};
+use replab_data::text::{clip_chars, joined};
 use replab_exam::{WireEvent, hash};
-use replab_model::escape_control_chars;
-use replab_model::vocabulary::sql::{self, TokenKind};
-use replab_model::vocabulary::text::{clip_chars, joined};
 
 /// How many characters of a statement a report shows.
 const SHOWN_CHARS: usize = 90;

@@ -1,13 +1,13 @@
 //! SQL about the WAL archive. The store is read through a server, which works wherever the nodes run. `store` is its
 //! path there.
 
-use replab_model::cluster::archive::segment::Segment;
+use replab_data::archive::segment::Segment;
 
 use crate::archive::LOST_DIR;
 use crate::files::{ARCHIVE_DIR, BACKUPS_DIR};
 use crate::quote::literal;
 
-/// One row for an [`ArchiverSample`](replab_model::cluster::archive::archiver::ArchiverSample).
+/// One row for an [`ArchiverSample`](replab_data::archive::ArchiverSample).
 pub const ARCHIVER: &str = "\
 SELECT current_setting('archive_command'), current_setting('archive_timeout') <> '0', a.archived_count, a.failed_count,
     CASE WHEN a.last_failed_time > coalesce(a.last_archived_time, '-infinity') THEN a.last_failed_wal END,

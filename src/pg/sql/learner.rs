@@ -4,7 +4,7 @@
 //! would call. The attribute `REPLICATION` is too much as well: with it, the name of an output plugin loads any
 //! library.
 
-use replab_scenario::is_setting_allowed;
+use replab_data::settings::is_setting_allowed;
 
 /// The schema `replab` comes before `pg_catalog`, so that a name finds the function of `FUNCTIONS`.
 pub const SEARCH_PATH: &str = "public, replab, pg_catalog";

@@ -1,8 +1,8 @@
 //! SQL for the experiments that test a learner's repair. It uses only the catalog and the lab's own tables; `test_rows`
 //! has the statements for a lesson's tables.
 
-use replab_model::Lsn;
-use replab_model::cluster::archive::segment::Segment;
+use replab_data::Lsn;
+use replab_data::archive::segment::Segment;
 
 use super::{DATABASE, LESSON_ROLE};
 use crate::quote::literal;

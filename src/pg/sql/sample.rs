@@ -1,4 +1,4 @@
-//! The statement that reads a [`Sample`](replab_model::cluster::nodes::sample::Sample) as one row.
+//! The statement that reads a [`Sample`](replab_data::nodes::sample::Sample) as one row.
 //!
 //! Most of its cost is in setting up its plan for each run, even for parts that aren't executed. So each kind of server
 //! has a statement with only the parts that it needs. The functions behind the views are called directly, because the

@@ -1,10 +1,10 @@
 //! SQL on the rows that all groups share. Each version of a row has a name, and the name of the version that it was
 //! derived from.
 
-use replab_model::NodeName;
-use replab_model::cluster::primaries::row_changes::WriteMix;
-use replab_model::cluster::primaries::shared_rows::{ConflictPolicy, SharedRow};
-use replab_model::cluster::state::lab::CLIENTS_PER_GROUP;
+use replab_data::NodeName;
+use replab_data::primaries::row_changes::WriteMix;
+use replab_data::primaries::shared_rows::{ConflictPolicy, SharedRow};
+use replab_data::work::writer::CLIENTS_PER_GROUP;
 
 use crate::quote::literal;
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use replab_model::escape_control_chars;
+use replab_data::escape_control_chars;
 use serde::Deserialize;
 
 use crate::sql::rows::TextRows;

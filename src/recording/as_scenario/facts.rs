@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::cluster::command::Command;
-use replab_model::cluster::failover::primary_change::ChangeKind;
-use replab_model::cluster::work::loss_status::{ChangeLoss, Loss};
-use replab_model::cluster::work::verdict::Verdict;
-use replab_model::lessons::condition::{Metric, QuantityValue};
-use replab_model::vocabulary::text::count_with_noun;
-use replab_model::{Lab, LabModel, LabStage, Node, NodeName, Stamp};
+use replab_cluster::command::Command;
+use replab_cluster::failover::primary_change::ChangeKind;
+use replab_cluster::work::loss_status::{ChangeLoss, Loss};
+use replab_cluster::work::verdict::Verdict;
+use replab_cluster::{LabStage, Node};
+use replab_data::text::count_with_noun;
+use replab_data::{NodeName, Stamp};
+use replab_lab::{Lab, LabModel};
+use replab_lesson::condition::{Metric, QuantityValue};
 use replab_scenario::draft::DraftStep;
 
 /// A draft shows a blocked commit or a growing lag for as long as the user did, but not longer than this.

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::NodeName;
-use replab_model::cluster::command::{Command, ShellCommand, Sql};
-use replab_model::cluster::nodes::psql::{ConnectionId, PsqlSession};
-use replab_model::cluster::nodes::statements::LAB_DATABASE;
-use replab_model::vocabulary::sql::on_one_line;
-use replab_model::vocabulary::text::{shell_quote, shell_quote_if_needed};
+use replab_cluster::command::{Command, ShellCommand};
+use replab_cluster::nodes::psql::PsqlSession;
+use replab_data::NodeName;
+use replab_data::action::Sql;
+use replab_data::names::LAB_DATABASE;
+use replab_data::nodes::psql::ConnectionId;
+use replab_data::sql::on_one_line;
+use replab_data::text::{shell_quote, shell_quote_if_needed};
 
 /// The second words of the statements that need a superuser, which a lesson's SQL never is.
 const ADMINISTERED_OBJECTS: [&str; 7] = [

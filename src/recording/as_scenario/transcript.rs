@@ -1,10 +1,13 @@
 //! Replays a recording, and collects the user's commands with their results.
 
-use replab_model::cluster::command::{Command, CommandOrigin, Sql};
-use replab_model::cluster::messages::{LabConfig, Msg, Playback};
-use replab_model::cluster::nodes::psql::{ConnectionId, PsqlEvent};
-use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::{Lab, NodeName, OpId, Stamp};
+use replab_cluster::command::{Command, CommandOrigin};
+use replab_data::action::Sql;
+use replab_data::nodes::psql::{ConnectionId, PsqlEvent};
+use replab_data::nodes::sql_result::SqlResult;
+use replab_data::{NodeName, OpId, Stamp};
+use replab_lab::Lab;
+use replab_lab::messages::{LabConfig, Msg};
+use replab_lesson::playback::Playback;
 use replab_scenario::draft::DraftStep;
 
 use crate::Entry;

@@ -1,7 +1,7 @@
 //! Formats 1 and 2 store most errors as bare text. Its wording shows the rest.
 
-use replab_model::NodeName;
-use replab_model::vocabulary::error_report::{ErrorKind, ErrorReport};
+use replab_data::NodeName;
+use replab_data::error_report::{ErrorKind, ErrorReport};
 use serde_json::{Value, json};
 
 pub(super) fn convert_error(error: &mut Value) {

@@ -1,14 +1,13 @@
 //! Converts a message of format 1 to format 2. Its commands are JSON values, and the steps of an action are lines of text.
 
-use replab_model::ExactStep;
+use command::Command;
+use replab_data::ExactStep;
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::for_each_at;
 
 mod command;
-
-use command::Command;
 
 pub(super) fn convert_message(msg: &mut Value) {
     for_each_at(msg, "Command/0", &mut convert_command);

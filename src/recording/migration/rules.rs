@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use replab_model::cluster::old_rules::OldRule;
+use replab_cluster::old_rules::OldRule;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

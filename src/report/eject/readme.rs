@@ -1,8 +1,8 @@
 //! The README of an ejected cluster, whose commands have that cluster's names.
 
-use replab_model::NodeName;
-use replab_model::cluster::replication::sync_rule::SyncRule;
-use replab_model::vocabulary::text::quote_conf_value;
+use replab_data::NodeName;
+use replab_data::sync_rule::SyncRule;
+use replab_data::text::quote_conf_value;
 
 use super::{EjectPlan, PORT};
 

@@ -6,11 +6,11 @@ use std::iter::successors;
 use std::time::Duration;
 
 use bollard::errors::Error;
+use replab_data::escape_control_chars;
 use tokio::sync::oneshot::error::RecvError;
 use tokio::task::JoinError;
 
 use super::system::System;
-use super::text::escape_control_chars;
 use crate::RuntimeError;
 
 pub(super) const PORT_HINT: &str =

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bollard::models::{ContainerCreateBody, ImageInspect};
 use bollard::query_parameters::{InspectImageOptions, LogsOptionsBuilder};
 use futures_util::StreamExt;
-use replab_model::POSTGRES;
+use replab_data::POSTGRES;
 use replab_pg::versions;
 
 use super::confine;

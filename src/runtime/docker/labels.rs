@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 
-use replab_model::NodeName;
+use replab_data::NodeName;
+
+use crate::{Owner, owner};
 
 pub(super) use crate::owner::label::LAB;
-use crate::{Owner, owner};
 
 pub(super) const NODE: &str = "replab.node";
 /// The hash of a template image, or the tag of a relay image.

@@ -8,7 +8,7 @@ use bollard::container::AttachContainerResults;
 use bollard::models::ContainerCreateBody;
 use bollard::query_parameters::AttachContainerOptionsBuilder;
 use futures_util::StreamExt as _;
-use replab_model::NodeName;
+use replab_data::NodeName;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 

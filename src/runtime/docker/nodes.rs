@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use replab_model::NodeName;
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_relay::{DialTarget, RelaySite};
 use tokio::sync::mpsc;
 
@@ -11,7 +11,7 @@ use super::failure::{ErrorContext as _, runtime_error};
 use super::network::ALLOW_DOCKER_BRIDGES;
 use super::relay_container::{self, SidecarScope};
 use super::{DockerRuntime, archive};
-use crate::{NodePath, Nodes, Result, RuntimeEvent, lock_ignoring_poison};
+use crate::{NodePath, Nodes, Result, RuntimeEvent};
 
 impl Nodes for DockerRuntime {
     fn postgres_version(&self) -> String {

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::nodes::sample::NodeState;
+use replab_data::NodeName;
+use replab_data::nodes::sample::NodeState;
 use tokio::time::{Instant, sleep_until};
 
 use super::DockerRuntime;

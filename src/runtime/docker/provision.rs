@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::nodes::sample::NodeState;
+use replab_data::nodes::sample::NodeState;
+use replab_data::{NodeName, lock_ignoring_poison};
 use tokio_util::task::TaskTracker;
 
 use super::archive::{self, TarArchive};
@@ -12,10 +12,7 @@ use super::failure::runtime_error;
 use super::table::ContainerNode;
 use super::{DockerRuntime, Prepared, leftovers, shell, template};
 use crate::provision::is_server_error_exit_code;
-use crate::{
-    DataOrigin, Hold, NodeFile, NodePath, ProgressSender, Provision, Result, Shell, ShellSpec, TemplateSpec,
-    lock_ignoring_poison,
-};
+use crate::{DataOrigin, Hold, NodeFile, NodePath, ProgressSender, Provision, Result, Shell, ShellSpec, TemplateSpec};
 
 /// Time for the engine to answer the requests that are still in progress.
 const TASKS_TIMEOUT: Duration = Duration::from_secs(20);

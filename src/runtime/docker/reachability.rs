@@ -8,6 +8,7 @@ use std::time::Duration;
 use bollard::models::ContainerCreateBody;
 use futures_util::FutureExt as _;
 use futures_util::future::select_ok;
+use replab_data::lock_ignoring_poison;
 use replab_relay::ListenAddress;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -18,7 +19,7 @@ use super::failure::{ErrorContext as _, error_with_hint};
 use super::forwarding::FORWARDING_TIMEOUT;
 use super::network::{self, LabNetwork};
 use super::{DockerRuntime, labels};
-use crate::{Result, RuntimeError, lock_ignoring_poison};
+use crate::{Result, RuntimeError};
 
 const OPERATION: &str = "test connectivity between containers and this host";
 /// The name that engines on another host give to this one.

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::process::Stdio;
 
+use replab_data::escape_control_chars;
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
@@ -11,7 +12,6 @@ use tokio::process::{Child, Command};
 use super::connection::Engine;
 use super::failure::{ErrorContext as _, error_with_hint, runtime_error};
 use super::image::{Image, ImageChoice, find_image};
-use super::text::escape_control_chars;
 use crate::{ProgressSender, Result};
 
 const SCRIPTS: [(&str, &str); 2] = [

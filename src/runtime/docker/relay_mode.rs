@@ -3,13 +3,14 @@
 
 use std::path::PathBuf;
 
+use replab_data::lock_ignoring_poison;
 use replab_relay::helper::RelayHelper;
 
 use super::failure::{error_with_hint, runtime_error};
 use super::network::{self, PendingNetwork};
 use super::relay_container::{RelayContainer, SidecarScope};
 use super::{DockerRuntime, program, reachability};
-use crate::{Nodes as _, Result, lock_ignoring_poison};
+use crate::{Nodes as _, Result};
 
 /// A reason to use the sidecar, found by the connectivity probe.
 pub const NO_PORTS: &str = "this host can't reach container ports";

@@ -5,9 +5,9 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::sync::{Arc, Mutex};
 
 use bollard::{API_DEFAULT_VERSION, Docker};
+use replab_data::lock_ignoring_poison;
 
 use super::container::Container;
-use crate::lock_ignoring_poison;
 
 /// The request's method and the end of its path, then the status and body of the answer.
 pub(super) type ScriptedResponse = (&'static str, &'static str, u16, Vec<u8>);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bollard::container::LogOutput;
 use bollard::exec::ResizeExecOptions;
 use futures_util::StreamExt as _;
-use replab_model::NodeName;
+use replab_data::NodeName;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};

@@ -45,8 +45,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::nodes::sample::NodeState;
+use replab_data::NodeName;
+use replab_data::nodes::sample::NodeState;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 

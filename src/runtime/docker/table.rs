@@ -4,12 +4,12 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use replab_model::NodeName;
+use replab_data::{NodeName, lock_ignoring_poison};
 
 use super::supervisor::Supervisor;
 use super::tunnel::TunnelListener;
 use crate::ports::{Ports, wait_until_free};
-use crate::{DataOrigin, NodeFile, Result, lock_ignoring_poison};
+use crate::{DataOrigin, NodeFile, Result};
 
 #[derive(Clone, Debug)]
 pub(super) struct ContainerNode {

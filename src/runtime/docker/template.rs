@@ -5,6 +5,7 @@ use std::time::Duration;
 use bollard::Docker;
 use bollard::models::ContainerConfig;
 use bollard::query_parameters::{CommitContainerOptionsBuilder, InspectImageOptions};
+use replab_data::text::shell_quote;
 use replab_pg::versions::parse_version;
 use tokio_util::sync::CancellationToken;
 
@@ -14,7 +15,7 @@ use super::container::Container;
 use super::failure::{self, ErrorContext as _, none_if_not_found, runtime_error};
 use super::image::Image;
 use super::labels::{self, non_empty_value};
-use super::text::{sanitize_multiline, shell_quote};
+use super::text::sanitize_multiline;
 use super::{DockerRuntime, confine};
 use crate::hash::{FNV_BASIS, fnv};
 use crate::{Owner, ProgressSender, Result, TemplateSpec, owner, uid_and_gid_from_passwd};

@@ -1,10 +1,8 @@
 //! Makes text from servers and engines safe for a terminal, and quotes it for a shell.
 
-pub(super) use replab_model::vocabulary::text::{escape_control_chars, shell_quote};
-
 /// Makes text safe for a terminal, but keeps its line breaks.
 pub(super) fn sanitize_multiline(text: &str) -> String {
-    replab_model::vocabulary::text::escape_each_line(text).join("\n")
+    replab_data::text::escape_each_line(text).join("\n")
 }
 
 #[cfg(test)]

@@ -8,8 +8,8 @@ use bollard::models::{ContainerSummary, ContainerSummaryStateEnum, EventMessage}
 use bollard::query_parameters::EventsOptionsBuilder;
 use futures_util::{Stream, StreamExt, stream};
 use jiff::Timestamp;
-use replab_model::NodeName;
-use replab_model::cluster::nodes::sample::NodeState;
+use replab_data::nodes::sample::NodeState;
+use replab_data::{NodeName, escape_control_chars};
 use replab_pg::overload::timeout;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
@@ -17,7 +17,6 @@ use super::confine::SERVER_LIMITS;
 use super::container::Container;
 use super::logs::LogFollower;
 use super::table::NodeTable;
-use super::text::escape_control_chars;
 use super::{failure, labels, listing};
 use crate::RuntimeEvent;
 use crate::events::EventSender;

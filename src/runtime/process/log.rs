@@ -1,6 +1,6 @@
 //! Splits a server's log into lines.
 
-use replab_model::cluster::nodes::sample::LogLine;
+use replab_data::nodes::sample::LogLine;
 
 use crate::log_line;
 

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::nodes::sample::NodeState;
+use replab_data::nodes::sample::NodeState;
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_pg::polling::Polling;
 use rustix::process::Signal;
 use tokio::process::{Child, Command};
@@ -22,7 +22,7 @@ use super::tree::{self, Process};
 use super::{Machine, ProcessErrorContext, ProcessRuntime, run_blocking, runtime_error};
 use crate::events::EventSender;
 use crate::shell::SCRIPT;
-use crate::{Result, RuntimeEvent, SHELL_PASSFILE, lock_ignoring_poison, ports};
+use crate::{Result, RuntimeEvent, SHELL_PASSFILE, ports};
 
 /// Time for SIGKILL, SIGSTOP and SIGCONT to take effect on a busy machine.
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -2,14 +2,14 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use replab_model::NodeName;
-use replab_model::vocabulary::text::shell_quote_if_needed;
+use replab_data::text::shell_quote_if_needed;
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_relay::{DialTarget, ListenAddress, RelaySite};
 use tokio::sync::mpsc;
 
 use super::directories::{NodeDirs, store_dir};
 use super::{ProcessRuntime, library_path_env, runtime_error};
-use crate::{NodePath, Nodes, Result, RuntimeEvent, free_bytes, lock_ignoring_poison};
+use crate::{NodePath, Nodes, Result, RuntimeEvent, free_bytes};
 
 impl Nodes for ProcessRuntime {
     fn postgres_version(&self) -> String {

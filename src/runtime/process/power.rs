@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use replab_model::NodeName;
+use replab_data::NodeName;
 
 use super::ProcessRuntime;
 use crate::{Power, Result};

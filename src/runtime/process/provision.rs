@@ -4,16 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
-use replab_model::NodeName;
+use replab_data::{NodeName, lock_ignoring_poison};
 
 use super::directories::{self, create_dir, create_private_dir};
 use super::node::ProcessNode;
 use super::{ProcessErrorContext, ProcessRuntime, clean, copy, run_blocking, runtime_error, template};
 use crate::provision::is_server_error_exit_code;
-use crate::{
-    DataOrigin, NodeFile, NodePath, ProgressSender, Provision, Result, Shell, ShellSpec, TemplateSpec,
-    lock_ignoring_poison,
-};
+use crate::{DataOrigin, NodeFile, NodePath, ProgressSender, Provision, Result, Shell, ShellSpec, TemplateSpec};
 
 /// This many destroyed nodes stay until the end of the lab, because deleting files slows down creating new ones for
 /// minutes.

@@ -9,10 +9,10 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::patroni::log::fatal_error_in;
-use replab_model::cluster::patroni::{Service, ServiceState};
-use replab_model::vocabulary::text::{escape_each_line, shell_quote};
+use replab_data::patroni::log::fatal_error_in;
+use replab_data::patroni::{Service, ServiceState};
+use replab_data::text::{escape_each_line, shell_quote};
+use replab_data::{NodeName, lock_ignoring_poison};
 use replab_pg::secret::Secret;
 use rustix::fs::OFlags;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -28,7 +28,7 @@ use super::tree::Process;
 use super::{Machine, ProcessErrorContext as _, runtime_error};
 use crate::events::EventSender;
 use crate::shell::SCRIPT;
-use crate::{Result, RuntimeEvent, lock_ignoring_poison};
+use crate::{Result, RuntimeEvent};
 
 /// Runs a program, and kills its process group once the standard input ends: when replab closes it, or is killed.
 const WHILE_INPUT_IS_OPEN: &str =

@@ -1,17 +1,16 @@
 //! Runs a shell for a node, as the servers' user, in a session and a pseudo-terminal of its own. Closing that terminal
 //! hangs up, so no shell outlives this program.
 
-use std::env;
 use std::fs::File;
-use std::io;
 use std::os::fd::AsFd as _;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{env, io};
 
 use pty_process::{OwnedWritePty, Pty, Size};
-use replab_model::vocabulary::text::shell_quote;
+use replab_data::text::shell_quote;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, ChildStdin};
 use tokio::sync::mpsc;

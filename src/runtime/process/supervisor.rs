@@ -38,7 +38,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use replab_model::cluster::nodes::sample::NodeState;
+use replab_data::lock_ignoring_poison;
+use replab_data::nodes::sample::NodeState;
 use rustix::fs::OFlags;
 use tokio::process::Child;
 use tokio::sync::watch;
@@ -48,7 +49,6 @@ use super::log::LineSplitter;
 use super::node::ProcessNode;
 use super::program;
 use super::tree::{self, Process};
-use crate::lock_ignoring_poison;
 use crate::shell::SERVER_LOG;
 
 const POLL: Duration = Duration::from_millis(100);

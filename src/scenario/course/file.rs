@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
-use replab_model::cluster::command::closest_spelling;
-use replab_model::vocabulary::text::toml_file_stem;
+use replab_cluster::command::closest_spelling;
+use replab_data::text::toml_file_stem;
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::{

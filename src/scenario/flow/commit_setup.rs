@@ -1,10 +1,10 @@
 //! Follows a lesson's rule and its number of clients, to warn of conditions that they make impossible.
 
-use replab_model::cluster::command::{Command, NodeCommand, PrimaryEffect, RuleCommand, WorkloadCommand};
-use replab_model::cluster::replication::sync_rule::SyncRule;
-use replab_model::lessons::condition::{Condition, QuantityValue};
-use replab_model::lessons::script::{Step, StepKind};
-use replab_model::vocabulary::text::count_with_noun;
+use replab_cluster::command::{Command, NodeCommand, PrimaryEffect, RuleCommand, WorkloadCommand};
+use replab_data::sync_rule::SyncRule;
+use replab_data::text::count_with_noun;
+use replab_lesson::condition::{Condition, QuantityValue};
+use replab_lesson::script::{Step, StepKind};
 
 use super::{LessonHeader, waits_for_learner};
 

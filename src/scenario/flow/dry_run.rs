@@ -4,24 +4,24 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::command::{
-    ArchiveAction, Command, CommandFacts, NodeScope, PowerAction, PrimaryEffect, ProcessEffect, Sql,
-};
-use replab_model::cluster::failover::detector::AutoFailover;
-use replab_model::cluster::failover::lineage::{Rejoined, RejoinedBy};
-use replab_model::cluster::journal::Journal;
-use replab_model::cluster::messages::{
-    Effect, HandoverResult, LabConfig, Milestone, Msg, OpOutcome, OpOutput, Platform,
-};
-use replab_model::cluster::nodes::sample::{NodeState, Role, Sample};
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::restore::plan::RestoreAction;
-use replab_model::cluster::restore::target::Target;
-use replab_model::cluster::work::ledger::WriteIds;
-use replab_model::commands::routing;
-use replab_model::lessons::condition::Condition;
-use replab_model::{Fault, Group, Lab, Node, NodeName, OpId, Stamp, update};
+use replab_cluster::command::{Command, CommandFacts, NodeScope, PrimaryEffect, ProcessEffect};
+use replab_cluster::effect::Effect;
+use replab_cluster::failover::detector::AutoFailover;
+use replab_cluster::journal::Journal;
+use replab_cluster::{Fault, Group, Node};
+use replab_control::commands::routing;
+use replab_data::action::{Action, ArchiveAction, PowerAction, Sql};
+use replab_data::failover::histories::{Rejoined, RejoinedBy};
+use replab_data::nodes::sample::{NodeState, Role, Sample};
+use replab_data::nodes::topology::Topology;
+use replab_data::outcome::{HandoverResult, Milestone, OpOutcome, OpOutput, Platform};
+use replab_data::restore::RestoreAction;
+use replab_data::restore::target::Target;
+use replab_data::work::write_ids::WriteIds;
+use replab_data::{NodeName, OpId, Stamp};
+use replab_lab::messages::{LabConfig, Msg};
+use replab_lab::{Lab, update};
+use replab_lesson::condition::Condition;
 
 /// A lab without servers, and what is unknown of it.
 #[derive(Clone, Debug, Default)]

@@ -1,9 +1,9 @@
 //! Steps that are valid, but will fail unless the learner does something that the lesson doesn't mention.
 
-use replab_model::cluster::command::{Command, PrimaryEffect};
-use replab_model::cluster::nodes::sample::Role;
-use replab_model::lessons::condition::{Condition, ReadingCommand};
-use replab_model::lessons::script::{Step, StepKind};
+use replab_cluster::command::{Command, PrimaryEffect};
+use replab_data::nodes::sample::Role;
+use replab_lesson::condition::{Condition, ReadingCommand};
+use replab_lesson::script::{Step, StepKind};
 
 use super::commit_setup::CommitSetup;
 use super::dry_run::DryRun;

@@ -1,13 +1,14 @@
 //! Asks the lab's own validation whether it refuses a command, however the steps before it turn out.
 
-use replab_model::Cluster;
-use replab_model::cluster::command::{Command, CommandFacts, NodeScope};
-use replab_model::cluster::network::links::{LinkEnd, LinkFaultKind, LinkSelector, Links};
-use replab_model::cluster::nodes::sample::{NodeState, Role, SenderRow};
-use replab_model::cluster::nodes::standby_settings::Shortfall;
-use replab_model::commands::admit::check_admission;
-use replab_model::commands::patroni::managed::why_patroni_refuses;
-use replab_model::{Lab, Node, NodeName};
+use replab_cluster::command::{Command, CommandFacts, NodeScope};
+use replab_cluster::{Cluster, Node};
+use replab_control::commands::admit::check_admission;
+use replab_control::commands::patroni::managed::why_patroni_refuses;
+use replab_data::NodeName;
+use replab_data::network::links::{LinkEnd, LinkFaultKind, LinkSelector, Links};
+use replab_data::nodes::sample::{NodeState, Role, SenderRow};
+use replab_data::nodes::standby_settings::Shortfall;
+use replab_lab::Lab;
 
 use super::dry_run::{DryRun, set_replay_paused, set_role};
 

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use replab_model::NodeName;
-use replab_model::cluster::command::Command;
-use replab_model::cluster::nodes::topology::Subscription;
-use replab_model::cluster::replication::sync_rule::SyncRule;
-use replab_model::lessons::script::StepKind;
-use replab_model::vocabulary::text::joined;
+use replab_cluster::command::Command;
+use replab_data::NodeName;
+use replab_data::nodes::topology::Subscription;
+use replab_data::sync_rule::SyncRule;
+use replab_data::text::joined;
+use replab_lesson::script::StepKind;
 
 use super::{LessonHeader, advise_on_unknown_node};
 use crate::spanned::SpannedStep;

@@ -1,11 +1,11 @@
 //! Explains an invalid command in `do`, where it may be a mistake about the step rather than about the command.
 
-use replab_model::NodeName;
-use replab_model::cluster::command::{Command, ParseCommandError, all_command_specs};
-use replab_model::cluster::replication::sync_rule::SyncRule;
+use replab_cluster::command::{Command, ParseCommandError, all_command_specs};
+use replab_data::NodeName;
+use replab_data::settings::is_setting_allowed;
+use replab_data::sync_rule::SyncRule;
 
 use crate::field_errors::USE_PAUSE;
-use crate::settings::is_setting_allowed;
 
 pub(super) fn explain(text: &str, error: &ParseCommandError) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();

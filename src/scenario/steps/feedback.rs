@@ -1,6 +1,7 @@
 //! Parses the `feedback` of a task or a "Your turn".
 
-use replab_model::lessons::script::{Feedback, FeedbackSource, GoalQuery, Step};
+use replab_data::goal_query::GoalQuery;
+use replab_lesson::script::{Feedback, FeedbackSource, Step};
 
 use crate::spanned::TextSpans;
 use crate::steps::StepParser;

@@ -1,7 +1,9 @@
 //! Parses what the learner is to reach: the goal of a task, and the target state of a "Your turn".
 
-use replab_model::lessons::condition::{Condition, QuantityValue};
-use replab_model::lessons::script::{Experiment, FaultTest, GoalQuery, Step, StepKind};
+use replab_data::experiment::Experiment;
+use replab_data::goal_query::GoalQuery;
+use replab_lesson::condition::{Condition, QuantityValue};
+use replab_lesson::script::{FaultTest, Step, StepKind};
 
 use crate::spanned::{SpannedStep, TextSpans};
 use crate::steps::StepParser;

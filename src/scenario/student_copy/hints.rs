@@ -1,6 +1,6 @@
 //! Which hints a student's copy keeps.
 
-use replab_model::cluster::command::Command;
+use replab_cluster::command::Command;
 use toml::{Table, Value};
 
 use crate::fields::ACTIONS;

@@ -3,7 +3,7 @@
 use ratatui::buffer::Buffer;
 use ratatui::macros::{line, span};
 use ratatui::text::Line;
-use replab_model::vocabulary::text::count_with_noun;
+use replab_data::text::count_with_noun;
 
 use crate::text::prose;
 use crate::theme::Theme;

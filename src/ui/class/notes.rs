@@ -7,9 +7,9 @@ use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::Lab;
-use replab_model::lessons::script::{Script, StepKind, StepProgress};
-use replab_model::{Stamp, escape_control_chars};
+use replab_data::{Stamp, escape_control_chars};
+use replab_lab::Lab;
+use replab_lesson::script::{Script, StepKind, StepProgress};
 use serde::{Deserialize, Serialize};
 
 use crate::class::Schedule;

@@ -1,8 +1,8 @@
 //! A lesson runs from one button: Space, or the PgDn that a presenter's remote sends. In a class, it does more.
 
-use replab_model::cluster::messages::Playback;
-use replab_model::lessons::script::{Script, Step};
-use replab_model::{Lab, LabModel};
+use replab_lab::{Lab, LabModel};
+use replab_lesson::playback::Playback;
+use replab_lesson::script::{Script, Step};
 
 use crate::input::keys::{Intent, Key, QuitMode};
 use crate::panels::lesson;

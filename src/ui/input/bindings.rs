@@ -1,6 +1,9 @@
 //! The key bindings of the main screen, one row each: label, handler and help text. The hint line, the help,
 //! docs/reference/keys.md and the dispatch of keys (`input`) all read this table.
 
+use Key::Char as C;
+use KeyCategory::{Lab, Lesson, Navigation, Node, Rule, Writes};
+use KeyHandler::{Action, Navigate, Open, Send};
 use actions::{
     add_standby, cancel_waiting_commit, close_zoom_or_reset_focus, copy_sql_or_journal_entry, go_back_to_previous_text,
     heal_all, keep_cluster, leave_or_resume_lesson, move_cursor, move_focus, next_commit_level, next_lesson, next_step,
@@ -9,9 +12,10 @@ use actions::{
     toggle_freeze, toggle_mouse_capture, toggle_replay_pause, toggle_zoom,
 };
 use binding::{KeyBinding, KeyCategory, KeyHandler};
-use replab_model::cluster::command::{
-    Command, HandoverCommand, LabCommand, MemberCommand, PatroniCommand, PowerAction, TraceCommand, WorkloadCommand,
+use replab_cluster::command::{
+    Command, HandoverCommand, LabCommand, MemberCommand, PatroniCommand, TraceCommand, WorkloadCommand,
 };
+use replab_data::action::PowerAction;
 
 use crate::input::keys::{EJECT, Intent, Key};
 use crate::panels::terminal;
@@ -38,10 +42,6 @@ pub(crate) mod instructions;
 pub(crate) mod lesson_keys;
 pub(crate) mod next_steps;
 mod rule_cycle;
-
-use Key::Char as C;
-use KeyCategory::{Lab, Lesson, Navigation, Node, Rule, Writes};
-use KeyHandler::{Action, Navigate, Open, Send};
 
 const DIGITS: &[Key] = &[C('2'), C('3'), C('4'), C('5'), C('6'), C('7'), C('8'), C('9')];
 

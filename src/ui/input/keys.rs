@@ -4,9 +4,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use crossterm::event::{Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers, MouseButton, MouseEvent, MouseEventKind};
-use replab_model::cluster::command::Command;
-use replab_model::cluster::messages::Playback;
-use replab_model::lessons::script::Bookmark;
+use replab_cluster::command::Command;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::Bookmark;
 
 /// The prompt keyword that exports the cluster as plain files. Not a [`Command`]: lessons and scripts don't write
 /// files.

@@ -3,7 +3,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::style::Style;
-use replab_model::LabModel;
+use replab_lab::LabModel;
 
 use crate::input::keys::Key;
 use crate::text::prose;

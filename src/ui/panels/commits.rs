@@ -5,12 +5,15 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::cluster::network::timeouts::TimeoutCountdown;
-use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::cluster::replication::sync_rule::{CandidateState, SyncCandidate, SyncRule};
-use replab_model::cluster::replication::waiting_commits::BlockedCommit;
-use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::{LabModel, Node};
+use replab_cluster::Node;
+use replab_cluster::network::timeouts::TimeoutCountdown;
+use replab_cluster::replication::rule_wording::{CandidateState, SyncCandidate};
+use replab_cluster::replication::waiting_commits::BlockedCommit;
+use replab_data::durations::format_elapsed;
+use replab_data::nodes::sample::NodeState;
+use replab_data::sync_rule::SyncRule;
+use replab_data::terms::CommitLevel;
+use replab_lab::LabModel;
 
 use crate::panels::lesson::mentions::Mentions;
 use crate::panels::{detection, rule_text};
@@ -52,7 +55,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: LabModel, view: &View)
 
     widgets::lines(buf, widgets::skip_top_rows(inner, list.height), footer_lines);
     if list.height < 2 && waits.len() > 1 {
-        let longest = span!(theme.warn; "longest {}", metrics::format_elapsed(oldest.age_us / 1_000));
+        let longest = span!(theme.warn; "longest {}", format_elapsed(oldest.age_us / 1_000));
         let reason = describe_wait_reason(oldest, &awaited, model, false);
         widgets::line(buf, list, line![longest, ", ", reason]);
         return 0;
@@ -73,7 +76,7 @@ fn draw_blocked_commits(
     let client_width = 11;
     let ages = waits
         .iter()
-        .map(|wait| metrics::format_elapsed(wait.age_us / 1_000).len() as u16);
+        .map(|wait| format_elapsed(wait.age_us / 1_000).len() as u16);
     let age_width = ages.fold(6, u16::max);
     // In a narrow panel, what a commit waits for matters more than that it is flushed.
     let narrow_reason_width = usize::from(area.width.saturating_sub(client_width + age_width + 10));
@@ -107,7 +110,7 @@ fn draw_blocked_commits(
         let reason = prose::first_fitting([reason.as_str(), "for standbys"], reason_width.into()).unwrap_or_default();
         let cells = [
             Cell::new(client_width, &wait.client, theme.strong),
-            Cell::right_aligned(age_width, metrics::format_elapsed(wait.age_us / 1_000), theme.warn),
+            Cell::right_aligned(age_width, format_elapsed(wait.age_us / 1_000), theme.warn),
             Cell::new(flush_width, local_flush_label(wait, wide), flush_style),
             Cell::new(reason_width, reason, Style::new()),
             Cell::new(statement_width, statement, theme.dim),

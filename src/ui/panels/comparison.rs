@@ -4,8 +4,8 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Span;
-use replab_model::LabModel;
-use replab_model::cluster::work::comparison::{ComparisonColumn, ComparisonTable};
+use replab_data::work::comparison::{ComparisonColumn, ComparisonTable};
+use replab_lab::LabModel;
 
 use crate::panels::lesson::mentions::Mentions;
 use crate::text::prose;

@@ -5,7 +5,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::widgets::{Borders, Widget};
-use replab_model::{Lab, LabModel};
+use replab_lab::{Lab, LabModel};
 
 use crate::input::keys::KeyInput;
 use crate::panels::terminal::{self, ExpectedKey};

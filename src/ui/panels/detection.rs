@@ -1,8 +1,7 @@
 //! Which server will give up on a silent link, and when, in one line.
 
-use replab_model::cluster::network::timeouts::TimeoutCountdown;
-
-use crate::text::metrics;
+use replab_cluster::network::timeouts::TimeoutCountdown;
+use replab_data::durations::{format_duration_setting, format_elapsed};
 
 /// `p gives up on s1 in 0.9 s (wal_sender_timeout 5 s)`, or without the setting.
 pub(crate) fn describe_countdown(countdown: &TimeoutCountdown, with_setting: bool) -> String {
@@ -13,13 +12,13 @@ pub(crate) fn describe_countdown(countdown: &TimeoutCountdown, with_setting: boo
         timeout_ms,
         ..
     } = countdown;
-    let left = countdown.left_ms().map(metrics::format_elapsed);
+    let left = countdown.left_ms().map(format_elapsed);
 
     match (left, with_setting) {
         (Some(left), true) => {
             format!(
                 "{by} gives up on {on} in {left} ({setting} {})",
-                metrics::format_duration_setting(*timeout_ms)
+                format_duration_setting(*timeout_ms)
             )
         }
         (Some(left), false) => format!("{by} gives up on {on} in {left}"),

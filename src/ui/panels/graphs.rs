@@ -6,12 +6,15 @@ use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::Span;
-use replab_model::cluster::incident::lanes::{LaneState, SpanDetail};
-use replab_model::cluster::journal::{Actor, JournalEntry};
-use replab_model::cluster::work::history::ChartPoint;
-use replab_model::lessons::script::Script;
-use replab_model::vocabulary::time_axis::TimeAxis;
-use replab_model::{Lab, LabModel, NodeName, Stamp};
+use replab_cluster::incident::lanes::{LaneState, SpanDetail};
+use replab_cluster::journal::{Actor, JournalEntry};
+use replab_cluster::work::history::ChartPoint;
+use replab_data::durations::{format_elapsed, format_micros};
+use replab_data::text::format_bytes;
+use replab_data::time_axis::TimeAxis;
+use replab_data::{NodeName, Stamp};
+use replab_lab::{Lab, LabModel};
+use replab_lesson::script::Script;
 
 use crate::panels::latency;
 use crate::screen::layout;
@@ -196,7 +199,7 @@ fn lag_graph(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View) {
     let (scale, format): (Scale, fn(f64) -> String) = if view.lag_as_time {
         (Scale::Decimal(10_000.0), format_axis_micros)
     } else {
-        (Scale::Binary(8_192.0), |bytes| metrics::format_bytes(bytes as u64))
+        (Scale::Binary(8_192.0), |bytes| format_bytes(bytes as u64))
     };
     let mut lines = Vec::new();
     let mut legend = Vec::new();
@@ -212,7 +215,7 @@ fn lag_graph(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View) {
 
         if is_standby {
             let value = match series.values.last().copied().flatten() {
-                Some(us) if view.lag_as_time => metrics::format_micros(us as u64),
+                Some(us) if view.lag_as_time => format_micros(us as u64),
                 Some(bytes) => format(bytes),
                 None if model.is_fetching_from_archive(node) => "from archive".to_owned(),
                 None if node.is_down() || node.receiver().is_none() => "disconnected".to_owned(),
@@ -250,12 +253,12 @@ fn latency_graph(buf: &mut Buffer, area: Rect, data: &GraphData, view: &View) {
     let pulse = &data.model.writer.pulse;
 
     let entry = |name, style, us: Option<u64>| {
-        let value = us.map_or_else(|| "–".to_owned(), metrics::format_micros);
+        let value = us.map_or_else(|| "–".to_owned(), format_micros);
         legend_entry(name, style, &value, theme)
     };
     let mut legend = Vec::new();
     if let Some(oldest_us) = pulse.waiting.iter().map(|write| write.age_us).max() {
-        let age = metrics::format_elapsed(oldest_us / 1_000);
+        let age = format_elapsed(oldest_us / 1_000);
         legend.push(legend_entry("waiting", theme.warn, &age, theme));
     }
     legend.extend([

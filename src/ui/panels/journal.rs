@@ -2,13 +2,14 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use replab_model::LabModel;
-use replab_model::cluster::journal::{Actor, JournalEntry};
-use replab_model::lessons::script::Script;
-use replab_model::vocabulary::steps::join_steps;
+use replab_cluster::journal::{Actor, JournalEntry};
+use replab_data::durations::format_lab_time;
+use replab_data::steps::join_steps;
+use replab_lab::LabModel;
+use replab_lesson::script::Script;
 
 use crate::panels::lesson::text::without_answer;
-use crate::text::{metrics, prose};
+use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::{Panel, View};
 use crate::widgets::{self, Cell, tone, tone_glyph};
@@ -134,7 +135,7 @@ fn wrap_entry_text(text: &str, width: u16) -> Vec<String> {
 }
 
 fn draw_entry(buf: &mut Buffer, area: Rect, entry: &JournalEntry, text: &[String], model: LabModel, theme: &Theme) {
-    let at = metrics::format_lab_time(entry.at);
+    let at = format_lab_time(entry.at);
     let steps = join_steps(&entry.steps, " ; ");
     let (width, steps_width) = text_and_steps_widths(entry, area.width, model);
     let actor_style = match entry.actor {

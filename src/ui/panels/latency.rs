@@ -5,13 +5,14 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use replab_model::LabModel;
-use replab_model::cluster::work::commit_cost::Latency;
-use replab_model::cluster::work::history::ChartPoint;
-use replab_model::vocabulary::time_axis::TimeAxis;
+use replab_cluster::work::commit_cost::Latency;
+use replab_cluster::work::history::ChartPoint;
+use replab_data::durations::format_micros;
+use replab_data::time_axis::TimeAxis;
+use replab_lab::LabModel;
 
 use self::levels::{Level, find_levels, is_close};
-use crate::text::{metrics, prose};
+use crate::text::prose;
 use crate::theme::Theme;
 use crate::widgets::columns::{draw_column, worst_in_each_column};
 use crate::widgets::draw_text_at;
@@ -104,7 +105,7 @@ fn draw_scale(buf: &mut Buffer, graph: Rect, top_us: u64, theme: &Theme) {
 
 /// Writes a level's value into its lowest line if it fills that line, and otherwise above it.
 fn draw_value(buf: &mut Buffer, graph: Rect, level: &Level, share: f64, theme: &Theme) {
-    let text = format!(" {} ", metrics::format_micros(level.us));
+    let text = format!(" {} ", format_micros(level.us));
     let Some(margins) = level.columns.len().checked_sub(prose::width(&text)) else {
         return;
     };

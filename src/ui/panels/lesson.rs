@@ -6,9 +6,10 @@ use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Borders, Widget};
-use replab_model::cluster::work::exam::Grade;
-use replab_model::lessons::script::{Script, Step, StepKind};
-use replab_model::{LabModel, Stamp};
+use replab_data::Stamp;
+use replab_data::work::exam::Grade;
+use replab_lab::LabModel;
+use replab_lesson::script::{Script, Step, StepKind};
 use replab_report::learner::{LearnerReport, format_time};
 use replab_scenario::recipes::related_recipes;
 

@@ -6,8 +6,9 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::LabModel;
-use replab_model::cluster::patroni::{Member, Patroni, ServiceState};
+use replab_cluster::patroni::{Member, Patroni};
+use replab_data::patroni::ServiceState;
+use replab_lab::LabModel;
 
 use crate::text::prose;
 use crate::theme::Theme;

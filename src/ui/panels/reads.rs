@@ -5,8 +5,12 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::text::{Line, Span};
-use replab_model::cluster::work::readers::{ReadStats, Readers};
-use replab_model::{LabModel, Node, NodeName};
+use replab_cluster::Node;
+use replab_cluster::work::readers::Readers;
+use replab_data::NodeName;
+use replab_data::durations::format_micros;
+use replab_data::work::reads::ReadStats;
+use replab_lab::LabModel;
 
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
@@ -44,7 +48,7 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: LabModel, view: &View
         .readers
         .pulse
         .p50_us
-        .map_or(String::new(), |us| format!(" · p50 {}", metrics::format_micros(us)));
+        .map_or(String::new(), |us| format!(" · p50 {}", format_micros(us)));
 
     let head = [
         Span::styled(metrics::format_rate(model.readers.reads_per_second()), theme.strong),
@@ -118,7 +122,7 @@ fn server_row_spans<'a>(name: &'a NodeName, tally: &ReadStats, theme: &Theme) ->
         if us == 0 {
             "at once".to_owned()
         } else {
-            format!("in ≤{}", metrics::format_micros(us))
+            format!("in ≤{}", format_micros(us))
         }
     };
 
@@ -127,7 +131,7 @@ fn server_row_spans<'a>(name: &'a NodeName, tally: &ReadStats, theme: &Theme) ->
         Span::raw(metrics::format_count(tally.reads)),
         Span::styled(tally.stale_percent().map_or_else(dash, format_percent), stale),
         Span::styled(if_stale(metrics::format_count(tally.max_missing_writes)), stale),
-        Span::styled(if_stale(metrics::format_micros(tally.oldest_us)), stale),
+        Span::styled(if_stale(format_micros(tally.oldest_us)), stale),
         Span::styled(metrics::format_count(tally.went_back_in_time), back),
         Span::raw(tally.visibility_delay_us(99).map_or_else(dash, format_delay)),
     ]

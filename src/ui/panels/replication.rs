@@ -6,17 +6,20 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::cluster::nodes::slots::Slot;
-use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
-use replab_model::diagnosis::findings::Subject;
-use replab_model::vocabulary::durations::format_delay;
-use replab_model::vocabulary::terms::{Stream, SyncState, WalStatus};
-use replab_model::{LabModel, Lsn, Node, NodeName};
+use replab_cluster::Node;
+use replab_cluster::nodes::slots::Slot;
+use replab_cluster::replication::status::{LinkStatus, StandbyStatus};
+use replab_control::diagnosis::findings::Subject;
+use replab_data::durations::{format_delay, format_elapsed, format_micros};
+use replab_data::terms::{Stream, SyncState, WalStatus};
+use replab_data::text::format_bytes;
+use replab_data::{Lsn, NodeName};
+use replab_lab::LabModel;
 
 use crate::marks;
 use crate::panels::lesson::mentions::Mentions;
 use crate::panels::{detection, subscriptions};
-use crate::text::{metrics, prose};
+use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::{Panel, View};
 use crate::widgets::pane::Pane;
@@ -254,8 +257,8 @@ fn slot_warning_line(model: LabModel, slot: &Slot, width: u16, theme: &Theme) ->
         (WalStatus::Unreserved, Some(kept), Some(limit)) => {
             format!(
                 "slot {name} unreserved: keeps {} of {}",
-                metrics::format_bytes(kept),
-                metrics::format_bytes(limit)
+                format_bytes(kept),
+                format_bytes(limit)
             )
         }
         _ => return None,
@@ -474,7 +477,7 @@ fn link_state_span(standby: &StandbyStatus, width: u16, theme: &Theme) -> Span<'
         LinkStatus::Connected(Stream::Streaming) => Span::styled("streaming", theme.good),
         LinkStatus::Connected(state) => Span::styled(state.word(), theme.info),
         LinkStatus::LastKnown { ms, .. } => {
-            let heard = format!("heard {} ago", metrics::format_elapsed(*ms));
+            let heard = format!("heard {} ago", format_elapsed(*ms));
             let fitting = prose::first_fitting([format!("last {heard}"), heard], width.into());
             Span::styled(fitting.unwrap_or_else(|| "silent".to_owned()), theme.warn)
         }
@@ -497,11 +500,11 @@ fn sync_state_span(standby: &StandbyStatus, theme: &Theme) -> Span<'static> {
 }
 
 fn format_behind(bytes: Option<u64>) -> String {
-    bytes.map_or_else(|| "?".to_owned(), metrics::format_bytes)
+    bytes.map_or_else(|| "?".to_owned(), format_bytes)
 }
 
 fn format_lag(us: i64) -> String {
-    metrics::format_micros(us.max(0).unsigned_abs())
+    format_micros(us.max(0).unsigned_abs())
 }
 
 fn lag_bar_line(standby: &StandbyStatus, width: u16, bar_span_bytes: u64, theme: &Theme) -> Line<'static> {
@@ -554,7 +557,7 @@ fn stage_lines(standby: &StandbyStatus, theme: &Theme) -> Vec<Line<'static>> {
     let line = |((word, lsn), lag_us): ((&str, Option<Lsn>), Option<i64>)| {
         let behind = lsn
             .zip(standby.wal)
-            .map(|(lsn, wal)| metrics::format_bytes(wal.bytes_ahead_of(lsn)));
+            .map(|(lsn, wal)| format_bytes(wal.bytes_ahead_of(lsn)));
         let known = [lsn.map(|lsn| lsn.to_string()), behind, lag_us.map(format_lag)];
         let [at, behind, time] = known.map(|text| text.unwrap_or_else(|| "–".to_owned()));
         line![
@@ -579,8 +582,8 @@ fn stage_summary(standby: &StandbyStatus, width: u16, theme: &Theme) -> Line<'st
 
         let text = match lsn.zip(standby.wal) {
             None => lsn.map_or_else(|| "–".to_owned(), |lsn| lsn.to_string()),
-            Some((lsn, wal)) if is_wide => format!("{lsn} (−{})", metrics::format_bytes(wal.bytes_ahead_of(lsn))),
-            Some((lsn, wal)) => metrics::format_bytes(wal.bytes_ahead_of(lsn)),
+            Some((lsn, wal)) if is_wide => format!("{lsn} (−{})", format_bytes(wal.bytes_ahead_of(lsn))),
+            Some((lsn, wal)) => format_bytes(wal.bytes_ahead_of(lsn)),
         };
         spans.push(span!(theme.dim; "{word} "));
         spans.push(Span::styled(text, value));

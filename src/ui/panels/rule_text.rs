@@ -4,7 +4,8 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::{LabModel, NodeName};
+use replab_data::NodeName;
+use replab_lab::LabModel;
 
 use crate::panels::lesson::text::without_answer;
 use crate::text::prose;

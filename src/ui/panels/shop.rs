@@ -2,7 +2,8 @@
 
 use ratatui::macros::span;
 use ratatui::text::Line;
-use replab_model::LabModel;
+use replab_data::durations::format_elapsed;
+use replab_lab::LabModel;
 
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
@@ -18,9 +19,9 @@ pub(crate) fn activity_lines(model: LabModel, width: usize, theme: &Theme) -> Ve
 
     let mut orders = vec![span!(theme.strong; "shop: {} saved", metrics::plural(shop.orders as usize, "order"))];
     if shop.idle_ms >= STALLED_MS {
-        orders.push(span!(theme.warn; ", then none for {}", metrics::format_elapsed(shop.idle_ms)));
+        orders.push(span!(theme.warn; ", then none for {}", format_elapsed(shop.idle_ms)));
     } else if shop.longest_gap_ms >= STALLED_MS {
-        orders.push(span!(theme.warn; ", with an outage of {}", metrics::format_elapsed(shop.longest_gap_ms)));
+        orders.push(span!(theme.warn; ", with an outage of {}", format_elapsed(shop.longest_gap_ms)));
     }
 
     let mut lines = prose::wrap_spans(&orders, width, 0);

@@ -4,12 +4,13 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::LabModel;
-use replab_model::cluster::nodes::slots::Slot;
-use replab_model::vocabulary::terms::WalStatus;
+use replab_cluster::nodes::slots::Slot;
+use replab_data::terms::WalStatus;
+use replab_data::text::format_bytes;
+use replab_lab::LabModel;
 
 use crate::panels::lesson::mentions::Mentions;
-use crate::text::{metrics, prose};
+use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::{Panel, View};
 use crate::widgets::rows::{self, Importance, Shortfall};
@@ -83,12 +84,10 @@ impl SlotColumns {
             Some(false) => "copying",
             None => slot.row.wal_status.map_or("empty", WalStatus::word),
         };
-        let kept = slot
-            .retained_wal_bytes()
-            .map_or_else(|| "–".to_owned(), metrics::format_bytes);
+        let kept = slot.retained_wal_bytes().map_or_else(|| "–".to_owned(), format_bytes);
         let limit = slot
             .limit
-            .map_or_else(|| "no limit".to_owned(), |l| format!("of {}", metrics::format_bytes(l)));
+            .map_or_else(|| "no limit".to_owned(), |l| format!("of {}", format_bytes(l)));
         let value = if slot.fresh { Style::new() } else { theme.dim };
         let cells = [
             Cell::new(self.name, slot_name(slot, model), value),
@@ -143,12 +142,12 @@ fn retention_gauge(slot: &Slot, width: u16, style: Style, theme: &Theme) -> Line
 }
 
 fn disk_space_line(model: LabModel, width: usize, theme: &Theme) -> Line<'static> {
-    let free = model.shared.disk_free.map(metrics::format_bytes);
+    let free = model.shared.disk_free.map(format_bytes);
     let free = free.map_or_else(|| "free space unknown".to_owned(), |size| format!("{size} free"));
     let floor = match model.shared.disk_floor {
         0 => "no floor".to_owned(),
-        floor if model.shared.disk_low => format!("writer paused (floor {})", metrics::format_bytes(floor)),
-        floor => format!("floor {}", metrics::format_bytes(floor)),
+        floor if model.shared.disk_low => format!("writer paused (floor {})", format_bytes(floor)),
+        floor => format!("floor {}", format_bytes(floor)),
     };
     let style = if model.shared.disk_low { theme.bad } else { theme.dim };
     prose::clipped_line(&format!("disk: {free}, {floor}"), style, width)

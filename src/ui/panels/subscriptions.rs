@@ -5,12 +5,14 @@ use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::Span;
-use replab_model::cluster::network::links::LinkEnd;
-use replab_model::cluster::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
-use replab_model::{LabModel, Shared};
+use replab_cluster::Shared;
+use replab_cluster::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
+use replab_data::durations::format_micros;
+use replab_data::network::links::LinkEnd;
+use replab_lab::LabModel;
 
 use crate::panels::lesson::mentions::Mentions;
-use crate::text::{metrics, prose};
+use crate::text::prose;
 use crate::theme::Theme;
 use crate::widgets;
 use crate::widgets::rows::{self, Importance, Shortfall};
@@ -35,7 +37,7 @@ fn state_span(shared: &Shared, subscription: &SubscriptionStatus, width: u16, th
     let text = match (subscription.state, subscription.age_us) {
         _ if subscription.waits_for_publisher() => format!("{publisher} is down"),
         (State::Silent, Some(age)) => {
-            let with_time = format!("{word} {}", metrics::format_micros(age));
+            let with_time = format!("{word} {}", format_micros(age));
             prose::first_fitting([with_time], width.into()).unwrap_or(word.to_owned())
         }
         _ => word.to_owned(),
@@ -106,7 +108,7 @@ pub(crate) fn draw_table(buf: &mut Buffer, area: Rect, model: LabModel, theme: &
             state_span(model.shared, subscription, widths[1] - 1, theme),
             subscription
                 .age_us
-                .map_or(Span::raw("?"), |age| metrics::format_micros(age).into()),
+                .map_or(Span::raw("?"), |age| format_micros(age).into()),
             match subscription.missing {
                 Some((at, n)) if model.shared.now.ms_since(at.max(read_at)) < LIVE_MS => marked(n, theme.warn),
                 Some((at, n)) if area.width >= EXTRA_WIDE => span!(theme.dim; "{n} at {}", at.format_elapsed()),

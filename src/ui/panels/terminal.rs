@@ -7,7 +7,9 @@
 pub use emulator::Emulator;
 pub use lesson::ExpectedKey;
 use ratatui::layout::Rect;
-use replab_model::{Lab, LabModel, LabStage, NodeName};
+use replab_cluster::LabStage;
+use replab_data::NodeName;
+use replab_lab::{Lab, LabModel};
 use serde::{Deserialize, Serialize};
 
 use crate::input::keys::{Intent, Key};

@@ -5,10 +5,10 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::cluster::incident::archive;
-use replab_model::cluster::incident::diagram::{Diagram, LaneRow};
-use replab_model::cluster::incident::lanes::Lane;
-use replab_model::{Lab, LabModel};
+use replab_cluster::incident::archive;
+use replab_cluster::incident::diagram::{Diagram, LaneRow};
+use replab_cluster::incident::lanes::Lane;
+use replab_lab::{Lab, LabModel};
 
 use self::contents::{Contents, TimelineLine};
 use crate::panels::latency;

@@ -3,7 +3,8 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use replab_model::{Lab, NodeName};
+use replab_data::NodeName;
+use replab_lab::Lab;
 
 use crate::view::View;
 

@@ -8,11 +8,12 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::cluster::work::trace::{CommitTrace, Release, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
-use replab_model::cluster::work::trace_wording;
-use replab_model::vocabulary::durations::format_trace_time;
-use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::{LabModel, NodeName, Stamp};
+use replab_cluster::work::trace_wording;
+use replab_data::durations::format_trace_time;
+use replab_data::terms::CommitLevel;
+use replab_data::work::trace::{CommitTrace, Release, TraceClock, TraceEvent, TraceMessage, TraceOutcome};
+use replab_data::{NodeName, Stamp};
+use replab_lab::LabModel;
 use rows::Row;
 
 use crate::panels::lesson::mentions::Mentions;

@@ -4,9 +4,9 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Borders, Widget};
-use replab_model::LabModel;
-use replab_model::cluster::command::ShellLine;
-use replab_model::lessons::script::{Script, TranscriptEntry};
+use replab_cluster::command::ShellLine;
+use replab_lab::LabModel;
+use replab_lesson::script::{Script, TranscriptEntry};
 
 use crate::text::{command_lines, prose};
 use crate::theme::Theme;

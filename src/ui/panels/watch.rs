@@ -6,11 +6,12 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::Lab;
-use replab_model::cluster::nodes::watch::comparison::{Cell, ComparedRow, Comparison, Matching, Presence, Server};
-use replab_model::cluster::nodes::watch::row_text;
-use replab_model::lessons::script::Script;
-use replab_model::vocabulary::text::singular_or_plural;
+use replab_cluster::nodes::watch::comparison::{Cell, ComparedRow, Comparison, Matching, Presence, Server};
+use replab_cluster::nodes::watch::row_text;
+use replab_data::durations::format_elapsed;
+use replab_data::text::singular_or_plural;
+use replab_lab::Lab;
+use replab_lesson::script::Script;
 
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
@@ -321,7 +322,7 @@ impl<'a> Table<'a> {
         };
 
         if let Some(since) = server.outdated_since {
-            let age = metrics::format_elapsed(lab.shared.now.ms_since(since));
+            let age = format_elapsed(lab.shared.now.ms_since(since));
             let text = self.fit([format!("  read {age} ago"), format!("{age} ago"), age]);
             return Span::styled(text, theme.warn);
         }

@@ -5,8 +5,8 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::diagnosis::situation::{Severity, Situation};
-use replab_model::{Lab, LabModel};
+use replab_control::diagnosis::situation::{Severity, Situation};
+use replab_lab::{Lab, LabModel};
 
 use self::answer::Answer;
 use self::headline::Headline;

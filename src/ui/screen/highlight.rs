@@ -5,8 +5,8 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::Lab;
-use replab_model::lessons::script::{HighlightTarget, Script};
+use replab_lab::Lab;
+use replab_lesson::script::{HighlightTarget, Script};
 
 use crate::panels::topology;
 use crate::screen::layout::ScreenLayout;

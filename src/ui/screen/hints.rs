@@ -3,8 +3,9 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::Span;
-use replab_model::lessons::script::Script;
-use replab_model::{LabModel, LabStage};
+use replab_cluster::LabStage;
+use replab_lab::LabModel;
+use replab_lesson::script::Script;
 
 use crate::input::bindings::binding::KeyBinding;
 use crate::input::bindings::lesson_keys::{allows_any_key, lesson_keys};

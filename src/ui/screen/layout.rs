@@ -1,7 +1,7 @@
 //! Which panel is where, by the size of the screen. Drawing and mouse clicks share it, so that they agree.
 
 use ratatui::layout::Rect;
-use replab_model::{Lab, LabModel};
+use replab_lab::{Lab, LabModel};
 
 use crate::screen::summary;
 use crate::suggestions;

@@ -4,7 +4,7 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style};
-use replab_model::vocabulary::text::is_terminal_control_char;
+use replab_data::text::is_terminal_control_char;
 
 use crate::theme::Glyphs;
 

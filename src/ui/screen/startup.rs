@@ -5,8 +5,10 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::{LabModel, LabStage, Node};
+use replab_cluster::{LabStage, Node};
+use replab_data::durations::format_elapsed;
+use replab_data::nodes::sample::NodeState;
+use replab_lab::LabModel;
 
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
@@ -48,7 +50,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: LabModel, view: &View)
     };
     let inner = widgets::draw_panel_frame(buf, at, title, true, theme);
     if !failed {
-        let elapsed = metrics::format_elapsed(model.shared.now.0 / 1_000);
+        let elapsed = format_elapsed(model.shared.now.0 / 1_000);
         widgets::draw_top_corner_note(buf, at, Line::styled(elapsed, theme.dim));
     }
 

@@ -6,13 +6,16 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::cluster::replication::lag::LargestLag;
-use replab_model::cluster::replication::takeover::Takeover;
-use replab_model::cluster::work::commit_cost::Latency;
-use replab_model::cluster::work::loss_estimate::LossEstimate;
-use replab_model::diagnosis::situation::Situation;
-use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::{Lab, LabModel, LabStage, Node};
+use replab_cluster::replication::lag::LargestLag;
+use replab_cluster::replication::takeover::Takeover;
+use replab_cluster::work::commit_cost::Latency;
+use replab_cluster::work::loss_estimate::LossEstimate;
+use replab_cluster::{LabStage, Node};
+use replab_control::diagnosis::situation::Situation;
+use replab_data::durations::format_micros;
+use replab_data::terms::CommitLevel;
+use replab_data::text::format_bytes;
+use replab_lab::{Lab, LabModel};
 
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
@@ -116,7 +119,7 @@ fn numbers_line(numbers: &[Number], width: usize, theme: &Theme) -> Line<'static
 
 fn latency(lab: &Lab, theme: &Theme) -> Value {
     match lab.iter().filter_map(|model| model.commit_latency()).max() {
-        Some(Latency::Micros(us)) => Value::new(&metrics::format_micros(us), theme.strong),
+        Some(Latency::Micros(us)) => Value::new(&format_micros(us), theme.strong),
         Some(Latency::Blocked) => Value::new("blocked", theme.bad),
         None => Value::new("–", theme.dim),
     }
@@ -136,7 +139,7 @@ fn read_latency(lab: &Lab, theme: &Theme) -> Option<Value> {
     let readers = lab.groups.iter().map(|group| &group.readers);
     let active = readers.filter(|readers| readers.plan.is_some());
     Some(match active.map(|readers| readers.pulse.p99_us).max()? {
-        Some(us) => Value::new(&metrics::format_micros(us), theme.strong),
+        Some(us) => Value::new(&format_micros(us), theme.strong),
         None => Value::new("–", theme.dim),
     })
 }
@@ -145,10 +148,10 @@ fn largest_lag(lab: &Lab, theme: &Theme) -> Value {
     match lab.largest_lag() {
         LargestLag::NoFollower => Value::new("–", theme.dim),
         LargestLag::Unknown => Value::with_short_form("unknown", "?", theme.dim),
-        LargestLag::Bytes(bytes) => Value::new(&metrics::format_bytes(bytes), theme.strong),
+        LargestLag::Bytes(bytes) => Value::new(&format_bytes(bytes), theme.strong),
         // The heartbeat can't measure less.
         LargestLag::Micros(..100_000) => Value::new("< 0.1 s", theme.strong),
-        LargestLag::Micros(us) => Value::new(&metrics::format_micros(us), theme.strong),
+        LargestLag::Micros(us) => Value::new(&format_micros(us), theme.strong),
     }
 }
 
@@ -200,7 +203,7 @@ fn predicted_loss(situation: &Situation, model: LabModel, view: &View) -> Option
             Value::with_short_form(&long, &format!("lose ~{}+", metrics::format_count(writes)), style)
         }
         LossEstimate::Wal(bytes) => {
-            let short = format!("lose {}", metrics::format_bytes(bytes));
+            let short = format!("lose {}", format_bytes(bytes));
             Value::with_short_form(&format!("{short} of WAL"), &short, style)
         }
         LossEstimate::Unknown => unknown,

@@ -5,8 +5,8 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::cluster::nodes::topology::{NodePlan, Topology};
-use replab_model::vocabulary::text::{capitalize, joined};
+use replab_data::nodes::topology::{NodePlan, Topology};
+use replab_data::text::{capitalize, joined};
 
 use super::{MenuEntry, MenuTarget, Page, StartMenu, list};
 use crate::text::prose;

@@ -6,8 +6,8 @@ use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::Lab;
-use replab_model::vocabulary::text::without_os_error_code;
+use replab_data::text::without_os_error_code;
+use replab_lab::Lab;
 
 use super::{Page, StartMenu, list, preview, progress};
 use crate::text::prose;

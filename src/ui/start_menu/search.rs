@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_lesson::script::{Script, Step, StepKind};
 use replab_scenario::course::BUILT_IN;
 
 use super::MenuEntry;

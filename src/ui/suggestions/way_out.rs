@@ -1,12 +1,12 @@
 //! What to suggest while the cluster is broken in a way that a sandbox's own suggestions don't foresee: the next step of
 //! the lab's advice.
 
-use replab_model::cluster::command::{Command, WhyCommand};
-use replab_model::commands::repair_effect::describe_as_repair;
-use replab_model::commands::routing::would_accept;
-use replab_model::diagnosis::situation::Situation;
-use replab_model::vocabulary::text::capitalize;
-use replab_model::{Lab, LabModel};
+use replab_cluster::command::{Command, WhyCommand};
+use replab_control::commands::repair_effect::describe_as_repair;
+use replab_control::commands::routing::would_accept;
+use replab_control::diagnosis::situation::Situation;
+use replab_data::text::capitalize;
+use replab_lab::{Lab, LabModel};
 
 use super::Suggestion;
 

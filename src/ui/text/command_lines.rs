@@ -1,7 +1,7 @@
 //! Wraps a shell command with backslashes, so that it works when it is typed as it is shown.
 
 use ratatui::text::{Line, Span};
-use replab_model::cluster::command::ShellLine;
+use replab_cluster::command::ShellLine;
 
 use crate::text::prose;
 use crate::theme::Theme;

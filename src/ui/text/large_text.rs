@@ -4,11 +4,11 @@ use font8x8::{BASIC_FONTS, LATIN_FONTS, UnicodeFonts};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use replab_model::cluster::command::LabCommand;
-use replab_model::diagnosis::situation::Situation;
-use replab_model::lessons::script::{Script, Step, StepKind};
-use replab_model::vocabulary::text::{capitalize, count_with_noun, singular_or_plural};
-use replab_model::{Lab, LabModel};
+use replab_cluster::command::LabCommand;
+use replab_control::diagnosis::situation::Situation;
+use replab_data::text::{capitalize, count_with_noun, singular_or_plural};
+use replab_lab::{Lab, LabModel};
+use replab_lesson::script::{Script, Step, StepKind};
 
 use crate::panels::lesson;
 use crate::screen::header::headline::{Headline, severity_style};

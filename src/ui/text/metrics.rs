@@ -1,10 +1,6 @@
 //! Formats numbers with their units: bytes, durations, counts and timestamps.
 
-pub(crate) use replab_model::vocabulary::durations::{
-    format_duration_setting, format_elapsed, format_lab_time, format_micros,
-};
-pub(crate) use replab_model::vocabulary::text::format_bytes;
-use replab_model::vocabulary::text::pluralize;
+use replab_data::text::pluralize;
 
 /// A count with commas.
 pub(crate) fn format_count(n: u64) -> String {
@@ -35,7 +31,9 @@ pub(crate) fn plural(n: usize, noun: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use replab_model::Stamp;
+    use replab_data::Stamp;
+    use replab_data::durations::{format_duration_setting, format_elapsed, format_lab_time, format_micros};
+    use replab_data::text::format_bytes;
 
     use super::*;
 

@@ -1,8 +1,9 @@
 //! How the view follows a running sandbox.
 
-use replab_model::cluster::command::Command;
-use replab_model::cluster::journal::EntryKind;
-use replab_model::{Lab, LabStage};
+use replab_cluster::LabStage;
+use replab_cluster::command::Command;
+use replab_cluster::journal::EntryKind;
+use replab_lab::Lab;
 
 use crate::view::{Panel, View};
 

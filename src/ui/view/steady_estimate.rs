@@ -1,7 +1,9 @@
 //! Keeps the estimated loss of a failover from going back and forth by one write, as it does while a write is in transit.
 
-use replab_model::cluster::work::loss_estimate::LossEstimate;
-use replab_model::{LabModel, Node, Stamp};
+use replab_cluster::Node;
+use replab_cluster::work::loss_estimate::LossEstimate;
+use replab_data::Stamp;
+use replab_lab::LabModel;
 
 /// An estimate that differs by a single write is only shown once it has lasted this long.
 const STEADY_MS: u64 = 2_000;

@@ -1,9 +1,10 @@
 //! The answer to the last key. It stays until the next key, unless it becomes outdated first.
 
-use replab_model::cluster::command::Command;
-use replab_model::cluster::journal::Tone;
-use replab_model::commands::admit::check_admission;
-use replab_model::{LabModel, Stamp};
+use replab_cluster::command::Command;
+use replab_control::commands::admit::check_admission;
+use replab_data::Stamp;
+use replab_data::tone::Tone;
+use replab_lab::LabModel;
 
 use crate::input::bindings::binding_for;
 use crate::input::keys::{Intent, Key};

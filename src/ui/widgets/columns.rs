@@ -3,9 +3,9 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use replab_model::LabModel;
-use replab_model::cluster::work::history::ChartPoint;
-use replab_model::vocabulary::time_axis::TimeAxis;
+use replab_cluster::work::history::ChartPoint;
+use replab_data::time_axis::TimeAxis;
+use replab_lab::LabModel;
 
 use crate::widgets::plot::fill_row;
 

@@ -1,8 +1,9 @@
 //! How a node is shown wherever it is named: a glyph, a word and a colour that say the same.
 
 use ratatui::style::Style;
-use replab_model::cluster::nodes::sample::{NodeState, Role};
-use replab_model::{LabModel, LabStage, Node};
+use replab_cluster::{LabStage, Node};
+use replab_data::nodes::sample::{NodeState, Role};
+use replab_lab::LabModel;
 
 use crate::theme::Theme;
 

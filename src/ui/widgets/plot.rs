@@ -6,8 +6,8 @@ use std::ops::Range;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use replab_model::Stamp;
-use replab_model::vocabulary::time_axis::TimeAxis;
+use replab_data::Stamp;
+use replab_data::time_axis::TimeAxis;
 
 use crate::theme::{Glyphs, Theme};
 use crate::view::View;

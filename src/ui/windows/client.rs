@@ -4,9 +4,10 @@ use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::LabModel;
-use replab_model::cluster::work::client_log::Exchange;
-use replab_model::cluster::work::ledger::Ack;
+use replab_cluster::work::client_log::Exchange;
+use replab_data::durations::format_lab_time;
+use replab_data::work::write_ids::Ack;
+use replab_lab::LabModel;
 
 use crate::input::keys::Key;
 use crate::text::{metrics, prose};
@@ -86,7 +87,7 @@ fn exchange_lines(exchange: &Exchange, width: usize, theme: &Theme) -> Vec<Line<
     };
 
     let spans = [
-        span!(theme.dim; "{}  {which:<20}  ", metrics::format_lab_time(exchange.at)),
+        span!(theme.dim; "{}  {which:<20}  ", format_lab_time(exchange.at)),
         Span::styled(text, style),
     ];
     prose::wrap_spans(&spans, width, 31)

@@ -5,10 +5,10 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::text::Span;
-use replab_model::cluster::command::{Command, ParseCommandError, WATCH_EXAMPLE};
-use replab_model::commands::admit::check_admission;
-use replab_model::commands::routing::group_named_by;
-use replab_model::{Lab, LabModel};
+use replab_cluster::command::{Command, ParseCommandError, WATCH_EXAMPLE};
+use replab_control::commands::admit::check_admission;
+use replab_control::commands::routing::group_named_by;
+use replab_lab::{Lab, LabModel};
 
 use crate::input::keys::{Intent, Key, parse_eject_directory, parse_share_argument};
 use crate::panels::console;

@@ -3,9 +3,9 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use replab_model::LabModel;
-use replab_model::cluster::command::Command;
-use replab_model::commands::admit::check_admission;
+use replab_cluster::command::Command;
+use replab_control::commands::admit::check_admission;
+use replab_lab::LabModel;
 
 use crate::input::bindings::instructions::requested_in_window;
 use crate::input::keys::Key;

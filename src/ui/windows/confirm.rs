@@ -4,13 +4,14 @@
 use ratatui::buffer::Buffer;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::cluster::command::Command;
-use replab_model::cluster::messages::Playback;
-use replab_model::cluster::patroni::CANNOT_BE_KEPT;
-use replab_model::commands::admit::{check_admission, confirmation_warning};
-use replab_model::commands::routing::{group_named_by, resolve_primary};
-use replab_model::lessons::script::{Bookmark, Script, Step};
-use replab_model::{Lab, LabModel, LabStage, Node};
+use replab_cluster::command::Command;
+use replab_cluster::patroni::CANNOT_BE_KEPT;
+use replab_cluster::{LabStage, Node};
+use replab_control::commands::admit::{check_admission, confirmation_warning};
+use replab_control::commands::routing::{group_named_by, resolve_primary};
+use replab_lab::{Lab, LabModel};
+use replab_lesson::playback::Playback;
+use replab_lesson::script::{Bookmark, Script, Step};
 
 use crate::input::bindings::instructions::binding_for_command;
 use crate::input::keys::{Intent, Key, QuitMode};

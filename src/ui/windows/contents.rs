@@ -6,9 +6,10 @@ use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::LabModel;
-use replab_model::cluster::messages::Playback;
-use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_data::durations::format_duration_setting;
+use replab_lab::LabModel;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::{Script, Step, StepKind};
 
 use crate::input::keys::{Intent, Key};
 use crate::text::{metrics, prose};
@@ -206,7 +207,7 @@ fn step_kind_and_text(script: &Script, step_index: usize, step: &Step, state: St
         StepKind::Reveal(_) => detail.to_owned(),
         StepKind::Goal { .. } if is_open => "your task".to_owned(),
         StepKind::Sql(query) if state == StepState::Coming => query.sql.to_string(),
-        StepKind::Pause(ms) => metrics::format_duration_setting(*ms),
+        StepKind::Pause(ms) => format_duration_setting(*ms),
         _ if state == StepState::Failed && !detail.starts_with(&step.name) => format!("{}: {detail}", step.name),
         _ if state == StepState::Failed => detail.to_owned(),
         _ => step.headline(),

@@ -1,6 +1,7 @@
 //! Cursor movement in windows: scrolling, switching nodes, and cycling through choices.
 
-use replab_model::{LabModel, NodeName};
+use replab_data::NodeName;
+use replab_lab::LabModel;
 
 use crate::input::keys::Key;
 

@@ -4,10 +4,11 @@
 use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::text::{Line, Span};
-use replab_model::cluster::command::NodeCommand;
-use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::commands::admit::check_admission;
-use replab_model::{LabModel, NodeName};
+use replab_cluster::command::NodeCommand;
+use replab_control::commands::admit::check_admission;
+use replab_data::NodeName;
+use replab_data::nodes::sql_result::SqlResult;
+use replab_lab::LabModel;
 
 use crate::input::keys::{Intent, Key};
 use crate::text::prose;

@@ -1,8 +1,10 @@
 //! The choice of a standby's upstream.
 
 use ratatui::buffer::Buffer;
-use replab_model::cluster::command::MemberCommand;
-use replab_model::{LabModel, Node, NodeName};
+use replab_cluster::Node;
+use replab_cluster::command::MemberCommand;
+use replab_data::NodeName;
+use replab_lab::LabModel;
 
 use crate::input::keys::Key;
 use crate::view::{KeyResult, View, Window, WindowOutcome};

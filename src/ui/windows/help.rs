@@ -5,8 +5,8 @@ use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::LabModel;
-use replab_model::cluster::command::{CommandSpec, all_command_specs};
+use replab_cluster::command::{CommandSpec, all_command_specs};
+use replab_lab::LabModel;
 
 use crate::input::bindings::binding::KeyBinding;
 use crate::input::bindings::next_steps::next_steps;

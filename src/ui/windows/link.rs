@@ -2,11 +2,13 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::text::Line;
-use replab_model::cluster::command::{Command, LinkCommand};
-use replab_model::cluster::network::links::{
+use replab_cluster::command::{Command, LinkCommand};
+use replab_data::NodeName;
+use replab_data::network::links::{
     DirectionTraffic, LinkDelay, LinkEnd, LinkFault, LinkFaultKind, LinkSelector, Traffic,
 };
-use replab_model::{LabModel, NodeName};
+use replab_data::text::format_bytes;
+use replab_lab::LabModel;
 
 use crate::input::keys::Key;
 use crate::text::metrics;
@@ -209,7 +211,7 @@ fn link_traffic_lines(model: LabModel, a: &LinkEnd, b: &LinkEnd, theme: &Theme) 
             None => "messages unknown".to_owned(),
         };
         Line::styled(
-            format!("{from} → {to}: {}, {messages}", metrics::format_bytes(counts.bytes)),
+            format!("{from} → {to}: {}, {messages}", format_bytes(counts.bytes)),
             theme.dim,
         )
     };

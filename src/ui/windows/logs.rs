@@ -4,10 +4,13 @@ use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::{LabModel, LogEntry, Node, NodeName};
+use replab_cluster::{LogEntry, Node};
+use replab_data::NodeName;
+use replab_data::durations::format_lab_time;
+use replab_lab::LabModel;
 
 use crate::input::keys::Key;
-use crate::text::{metrics, prose};
+use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::{View, Window, WindowOutcome};
 use crate::widgets::{self, draw_window_frame};
@@ -136,7 +139,7 @@ fn log_entry_lines(logged: &LogEntry, width: usize, theme: &Theme) -> Vec<Line<'
         "LOG" | "" => Style::new(),
         _ => theme.dim,
     };
-    let time = span!(theme.dim; "{} ", metrics::format_lab_time(logged.at));
+    let time = span!(theme.dim; "{} ", format_lab_time(logged.at));
     prose::wrap_spans(
         &[time, span!(style; "{:<8} {}", logged.line.severity, logged.line.text)],
         width,

@@ -1,10 +1,10 @@
 //! The recipes that a lesson's last text only names, one at a time. During a turn, it has the real command instead.
 
 use ratatui::buffer::Buffer;
-use replab_model::LabModel;
-use replab_model::commands::by_hand::by_hand;
-use replab_model::commands::examples::example;
-use replab_model::lessons::script::Script;
+use replab_control::commands::by_hand::by_hand;
+use replab_control::commands::examples::example;
+use replab_lab::LabModel;
+use replab_lesson::script::Script;
 use replab_scenario::recipes::{Recipe, related_recipes};
 
 use crate::input::bindings::actions::running_lesson;

@@ -5,9 +5,9 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::LabModel;
-use replab_model::cluster::command::{Command, RuleCommand};
-use replab_model::cluster::replication::sync_rule::SyncRule;
+use replab_cluster::command::{Command, RuleCommand};
+use replab_data::sync_rule::SyncRule;
+use replab_lab::LabModel;
 
 use crate::input::bindings::instructions::requested_in_window;
 use crate::input::keys::Key;

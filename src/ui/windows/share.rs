@@ -6,7 +6,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style};
 use ratatui::text::Line;
-use replab_model::LabModel;
+use replab_lab::LabModel;
 
 use crate::class::ClassStatus;
 use crate::input::keys::{Intent, Key};

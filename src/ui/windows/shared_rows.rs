@@ -1,10 +1,10 @@
 //! The rows that the shown group shares with another one: compare them, create a conflict, set the conflict policy.
 
 use ratatui::buffer::Buffer;
-use replab_model::LabModel;
-use replab_model::cluster::command::{SharedRowsCommand, SubscriptionCommand};
-use replab_model::cluster::nodes::topology::GroupName;
-use replab_model::cluster::primaries::shared_rows::{ConflictKind, ConflictPolicy};
+use replab_cluster::command::{SharedRowsCommand, SubscriptionCommand};
+use replab_data::nodes::topology::GroupName;
+use replab_data::primaries::shared_rows::{ConflictKind, ConflictPolicy};
+use replab_lab::LabModel;
 
 use crate::input::keys::Key;
 use crate::view::{KeyResult, View, Window, WindowOutcome};

@@ -3,11 +3,13 @@
 use ratatui::buffer::Buffer;
 use ratatui::macros::span;
 use ratatui::text::{Line, Span};
-use replab_model::vocabulary::steps::{format_as_shell_script, join_steps};
-use replab_model::{ExactStep, LabModel};
+use replab_data::ExactStep;
+use replab_data::durations::format_lab_time;
+use replab_data::steps::{format_as_shell_script, join_steps};
+use replab_lab::LabModel;
 
 use crate::input::keys::{Intent, Key};
-use crate::text::{metrics, prose};
+use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::{View, Window, WindowOutcome};
 use crate::widgets::{self, draw_text_window};
@@ -35,7 +37,7 @@ impl StepsWindow {
             return vec![Line::styled("Nothing has happened yet.", theme.dim)];
         };
 
-        let head = format!("{}  {}", metrics::format_lab_time(entry.at), entry.actor.word());
+        let head = format!("{}  {}", format_lab_time(entry.at), entry.actor.word());
         let mut lines = vec![Line::styled(head, theme.dim)];
         lines.extend(prose::wrap(
             &entry.text,

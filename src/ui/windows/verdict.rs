@@ -5,12 +5,12 @@ use ratatui::buffer::Buffer;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::LabModel;
-use replab_model::cluster::failover::transactions::{Transaction, TransactionCount, describe_tables};
-use replab_model::cluster::primaries::row_changes;
-use replab_model::cluster::work::ledger::count;
-use replab_model::cluster::work::verdict::{Verdict, Verification};
-use replab_model::vocabulary::text::{capitalize, singular_or_plural};
+use replab_cluster::work::verdict::{Verdict, Verification};
+use replab_data::failover::transactions::{Transaction, TransactionCount, describe_tables};
+use replab_data::primaries::row_changes;
+use replab_data::text::{capitalize, singular_or_plural};
+use replab_data::work::write_ids::count;
+use replab_lab::LabModel;
 
 use crate::input::keys::Key;
 use crate::text::{metrics, prose};

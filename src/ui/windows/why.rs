@@ -2,14 +2,13 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::text::Line;
-use replab_model::cluster::command::WhyCommand;
-use replab_model::cluster::symptom::Level;
-use replab_model::commands::admit::check_admission;
-use replab_model::commands::routing::group_named_by;
-use replab_model::commands::why::diagnoses;
-use replab_model::commands::why::statuses;
-use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::{Lab, LabModel};
+use replab_cluster::command::WhyCommand;
+use replab_cluster::symptom::Level;
+use replab_control::commands::admit::check_admission;
+use replab_control::commands::routing::group_named_by;
+use replab_control::commands::why::{diagnoses, statuses};
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_lab::{Lab, LabModel};
 
 use crate::input::keys::{Intent, Key};
 use crate::text::prose;

@@ -2,9 +2,10 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::macros::span;
-use replab_model::LabModel;
-use replab_model::cluster::command::{Command, Rate, WorkloadCommand};
-use replab_model::vocabulary::terms::CommitLevel;
+use replab_cluster::command::{Command, WorkloadCommand};
+use replab_data::terms::CommitLevel;
+use replab_data::work::writer::Rate;
+use replab_lab::LabModel;
 
 use crate::input::bindings::instructions::requested_in_window;
 use crate::input::keys::Key;

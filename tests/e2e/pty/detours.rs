@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::{Child, Stdio};
 
-use replab_model::vocabulary::rng::SeededRng;
+use replab_data::rng::SeededRng;
 use replab_recording::RecordingIndex;
 
 use super::leave;

@@ -1,7 +1,7 @@
 //! What the screen must say about a learner's mistake. The words come from the lesson, the model or [`phrases`].
 
-use replab_model::Stamp;
-use replab_model::lessons::script::{Mistake, MistakeKind, Step};
+use replab_data::Stamp;
+use replab_lesson::script::{Mistake, MistakeKind, Step};
 
 use super::feedback;
 use crate::support::phrases::{self, PLACEHOLDER, fill};

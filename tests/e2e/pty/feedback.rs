@@ -1,6 +1,6 @@
 //! Finds a sentence of a step's feedback by what triggers it, so that a test needn't quote the lesson.
 
-use replab_model::lessons::script::{Feedback, FeedbackSource, Step};
+use replab_lesson::script::{Feedback, FeedbackSource, Step};
 
 use crate::support::phrases::PLACEHOLDER;
 

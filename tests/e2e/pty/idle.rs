@@ -1,7 +1,7 @@
 //! A lab that only waits is sampled less often, until the next key.
 
-use replab_model::cluster::messages::Msg;
-use replab_model::cluster::nodes::sample::{NodeObservation, Observation};
+use replab_data::nodes::sample::{NodeObservation, Observation};
+use replab_lab::messages::Msg;
 
 use super::{SMALL, leave};
 use crate::support::env::{Backend, TestEnv};

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use replab_model::cluster::command::{Command, ShellLine};
-use replab_model::lessons::script::{Step, StepKind};
+use replab_cluster::command::{Command, ShellLine};
+use replab_lesson::script::{Step, StepKind};
 
 use super::expected::{Expected, shows};
 use super::shell_pane::LEAVE;

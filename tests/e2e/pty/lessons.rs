@@ -1,6 +1,6 @@
 //! Lessons played interactively.
 
-use replab_model::lessons::script::{HighlightTarget, StepKind};
+use replab_lesson::script::{HighlightTarget, StepKind};
 
 use super::{LARGE, SMALL, leave};
 use crate::support::env::{Backend, TestEnv};

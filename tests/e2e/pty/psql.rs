@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use replab_model::cluster::messages::Msg;
+use replab_lab::messages::Msg;
 
 use super::{SMALL, leave};
 use crate::support::env::{Backend, TestEnv};

@@ -1,6 +1,6 @@
 //! Follows the suggestions of each sandbox at 80x24, and compares the latency on the screen with pgbench's.
 
-use replab_model::cluster::command::Command;
+use replab_cluster::command::Command;
 
 use super::{SMALL, leave, sandbox};
 use crate::support::env::{Backend, TestEnv};

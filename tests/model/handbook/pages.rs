@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use replab_model::lessons::script::{LessonQuery, QuizQuestion, Script, Step, StepKind};
+use replab_lesson::script::{LessonQuery, QuizQuestion, Script, Step, StepKind};
 use replab_scenario::Scenario;
 use replab_scenario::course::{BUILT_IN, CourseLesson};
 use replab_scenario::recipes::{Recipe, SHIPPED_RECIPES};

@@ -1,7 +1,7 @@
 //! Changes to the cluster that the lesson hasn't planned.
 
-use replab_model::cluster::messages::OpOutput;
-use replab_model::cluster::nodes::sample::NodeState;
+use replab_data::nodes::sample::NodeState;
+use replab_data::outcome::OpOutput;
 use replab_ui::input::keys::{Intent, Key};
 
 use super::presenter::Class;

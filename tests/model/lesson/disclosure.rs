@@ -1,7 +1,7 @@
 //! What a lesson hides, for each kind of step and each field of a task that changes it.
 
-use replab_model::cluster::lesson_policy::Disclosure;
-use replab_model::cluster::messages::Playback;
+use replab_cluster::lesson_policy::Disclosure;
+use replab_lesson::playback::Playback;
 
 use super::Lab;
 

@@ -1,8 +1,8 @@
 //! What a lesson says about the learner's progress and mistakes.
 
-use replab_model::cluster::messages::Msg;
-use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::lessons::script::Step;
+use replab_data::nodes::sample::NodeState;
+use replab_lab::messages::Msg;
+use replab_lesson::script::Step;
 use replab_scenario::{Consent, Edition};
 
 use super::Lab;

@@ -1,13 +1,15 @@
 //! Steps and goals that are recognised by their effect.
 
-use replab_model::cluster::command::Command;
-use replab_model::cluster::command::action::{Action, SqlRights};
-use replab_model::cluster::failover::handover::Timeline;
-use replab_model::cluster::messages::{Msg, OpOutput, Playback};
-use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::cluster::work::verdict::Verification;
-use replab_model::lessons::script::MistakeKind;
+use replab_cluster::command::Command;
+use replab_cluster::failover::handover::Timeline;
+use replab_cluster::work::verdict::Verification;
+use replab_data::action::{Action, SqlRights};
+use replab_data::nodes::sample::NodeState;
+use replab_data::nodes::sql_result::SqlResult;
+use replab_data::outcome::OpOutput;
+use replab_lab::messages::Msg;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::MistakeKind;
 use replab_scenario::{Consent, Edition};
 
 use super::{Lab, name, rows};

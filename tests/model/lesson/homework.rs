@@ -1,8 +1,8 @@
 //! Homework: what reports say about the learner, and the student's copy of a lesson.
 
-use replab_model::cluster::decisions::step_record::Solver;
-use replab_model::cluster::messages::Playback;
-use replab_model::lessons::script::{HandIn, Step};
+use replab_cluster::decisions::step_record::Solver;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::{HandIn, Step};
 use replab_report::{EXTENSIONS, Report};
 use replab_scenario::{Consent, Edition, SHIPPED, StudentCopy};
 
@@ -89,7 +89,7 @@ fn an_answer_that_could_be_looked_up_has_no_points() {
 
 #[test]
 fn the_learners_commands_are_listed_and_a_headless_run_has_no_learner() {
-    use replab_model::cluster::command::CommandOrigin::{External, Lab as ByLab, User};
+    use replab_cluster::command::CommandOrigin::{External, Lab as ByLab, User};
     let mut lab = Lab::of_file(LESSON, true);
     for (text, origin) in [("clients 2", User), ("kill nobody", External(1)), ("pause", ByLab)] {
         lab.msg(super::Msg::Command(text.parse().unwrap(), origin));

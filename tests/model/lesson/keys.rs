@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::lessons::script::{Step, StepKind};
+use replab_lesson::script::{Step, StepKind};
 use replab_scenario::SHIPPED;
 
 /// Typed at the prompt; the tasks or their hints name them.

@@ -1,8 +1,7 @@
 //! A class runs from one button, and self-study and homework don't.
 
-use replab_model::Stamp;
-use replab_model::cluster::command::Command;
-use replab_model::lessons::script::Script;
+use replab_cluster::command::Command;
+use replab_data::Stamp;
 use replab_ui::View;
 use replab_ui::class::agenda::Agenda;
 use replab_ui::class::{ClassStatus, Schedule};

@@ -1,12 +1,13 @@
 //! Steps with SQL, sessions, and commands that hang.
 
-use replab_model::cluster::command::action::{Action, SqlRights};
-use replab_model::cluster::command::{CommandOrigin, PowerAction, Sql};
-use replab_model::cluster::journal::EntryKind;
-use replab_model::cluster::messages::{Msg, OpOutput};
-use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::cluster::nodes::sql_result::{SessionState, SqlResult};
-use replab_model::vocabulary::ids::OpId;
+use replab_cluster::command::CommandOrigin;
+use replab_cluster::journal::EntryKind;
+use replab_data::OpId;
+use replab_data::action::{Action, PowerAction, Sql, SqlRights};
+use replab_data::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_data::nodes::sql_result::{SessionState, SqlResult};
+use replab_data::outcome::OpOutput;
+use replab_lab::messages::Msg;
 
 use super::{Lab, name, rows};
 use crate::support::journal::{HasJournal as _, accepted, refusal_of, result_of};
@@ -69,7 +70,7 @@ fn timeout_includes_the_node_log() {
         "[[step]]\nsql = \"SELECT 1\"\non = \"s1\"\nvalue = 7\nwithin = \"1s\"\n",
         false,
     );
-    let line = replab_model::cluster::nodes::sample::LogLine::new("LOG", "checkpoint starting");
+    let line = replab_data::nodes::sample::LogLine::new("LOG", "checkpoint starting");
     lab.msg(Msg::Observed(Observation::Node(
         name("s1"),
         NodeObservation::Log(vec![line]),

@@ -1,8 +1,9 @@
 //! The test of a repair, without servers: its order, its waits, its retries and its screen.
 
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::{Experiment, FailureKind, TestFailure};
+use replab_cluster::command::CommandOrigin;
+use replab_data::experiment::{Experiment, FailureKind, TestFailure};
+use replab_lab::messages::Msg;
+use replab_lesson::playback::Playback;
 use replab_report::learner::LearnerReport;
 use replab_scenario::StudentCopy;
 

@@ -1,8 +1,9 @@
 //! A lesson that is resumed in another lab keeps the learner's results.
 
-use replab_model::Stamp;
-use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::{Bookmark, HandIn, Script};
+use replab_data::Stamp;
+use replab_lab::messages::Msg;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::{Bookmark, HandIn, Script};
 use replab_report::learner::LearnerReport;
 
 use super::{Lab, QUESTION};

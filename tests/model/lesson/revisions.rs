@@ -1,8 +1,8 @@
 //! Saving the file of a lesson that is playing.
 
 use proptest::prelude::*;
-use replab_model::cluster::command::Rate;
-use replab_model::lessons::script::{HandIn, Revision};
+use replab_data::work::writer::Rate;
+use replab_lesson::script::{HandIn, Revision};
 use replab_recording::{Header, RecordingIndex, rewrite};
 use replab_scenario::revision_between;
 

@@ -1,9 +1,11 @@
 //! The screen that belongs to each text.
 
-use replab_model::cluster::messages::{Effect, OpOutput};
-use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::lessons::script::{ScreenWait, Script};
-use replab_model::{Stamp, update};
+use replab_cluster::effect::Effect;
+use replab_data::Stamp;
+use replab_data::nodes::sample::NodeState;
+use replab_data::outcome::OpOutput;
+use replab_lab::update;
+use replab_lesson::script::{ScreenWait, Script};
 use replab_ui::input::keys::{Intent, Key};
 
 use super::presenter::Class;
@@ -11,7 +13,7 @@ use super::*;
 use crate::screens::{picture, view};
 use crate::support::phrases::REREADING;
 
-fn earlier_screen(live: &Lab, earlier: replab_model::Lab) -> String {
+fn earlier_screen(live: &Lab, earlier: replab_lab::Lab) -> String {
     let lab = live.model.with_earlier_screen(earlier);
     let mut view = view();
     view.sync_with_lesson(&lab);

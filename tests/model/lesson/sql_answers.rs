@@ -1,9 +1,10 @@
 //! The SQL that a lesson has run is shown below the text after it.
 
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::journal::Tone;
-use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::cluster::nodes::sql_result::SqlResult;
+use replab_cluster::command::CommandOrigin;
+use replab_data::nodes::sql_result::SqlResult;
+use replab_data::tone::Tone;
+use replab_lab::messages::Msg;
+use replab_lesson::playback::Playback;
 use replab_ui::input::keys::{Intent, Key};
 
 use super::{Lab, rows};

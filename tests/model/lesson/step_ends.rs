@@ -1,9 +1,9 @@
 //! How turns, goals and drills end, whichever way the learner gets there.
 
-use replab_model::cluster::failover::handover::Timeline;
-use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::cluster::work::verdict::Verification;
-use replab_model::lessons::script::{Drill, MistakeKind};
+use replab_cluster::failover::handover::Timeline;
+use replab_cluster::work::verdict::Verification;
+use replab_data::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_lesson::script::{Drill, MistakeKind};
 
 use super::*;
 use crate::support::simulated::{primary_with_rule, standby};

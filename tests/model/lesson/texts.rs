@@ -1,9 +1,12 @@
 //! How long a text stays, and when it comes.
 
-use replab_model::cluster::messages::{Msg, OpOutput, Playback};
-use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::lessons::script::StepProgress;
-use replab_model::{Stamp, update};
+use replab_data::Stamp;
+use replab_data::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_data::outcome::OpOutput;
+use replab_lab::messages::Msg;
+use replab_lab::update;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::StepProgress;
 
 use super::{Lab, name};
 
@@ -118,7 +121,7 @@ fn autoplay_recording_replays_identically() {
     }
 
     until_step(&mut lab, 2);
-    let mut again = replab_model::Lab::default();
+    let mut again = replab_lab::Lab::default();
     for (at, msg) in serde_json::from_str::<Vec<(Stamp, Msg)>>(&serde_json::to_string(&lab.text).unwrap()).unwrap() {
         update(&mut again, at, msg);
     }

@@ -1,12 +1,15 @@
 //! Actions that the lesson leaves to the learner, and what happens when the learner does something else.
 
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::command::{Command, CommandOrigin, PowerAction};
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::{Msg, OpOutput, Playback};
-use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::cluster::work::verdict::Verification;
-use replab_model::lessons::script::StepProgress;
+use replab_cluster::command::{Command, CommandOrigin};
+use replab_cluster::journal::EntryKind;
+use replab_cluster::work::verdict::Verification;
+use replab_data::action::{Action, PowerAction};
+use replab_data::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_data::outcome::OpOutput;
+use replab_data::tone::Tone;
+use replab_lab::messages::Msg;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::StepProgress;
 
 use super::{Lab, name};
 use crate::support::journal::HasJournal as _;

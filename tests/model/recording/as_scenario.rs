@@ -1,10 +1,11 @@
 //! Converting a recording to a scenario.
 
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::messages::{Msg, OpOutcome, OpOutput};
-use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::{OpId, Stamp};
+use replab_cluster::command::CommandOrigin;
+use replab_data::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_data::nodes::sql_result::SqlResult;
+use replab_data::outcome::{OpOutcome, OpOutput};
+use replab_data::{OpId, Stamp};
+use replab_lab::messages::Msg;
 use replab_recording::Header;
 use replab_recording::as_scenario::{ExtractedScenario, extract_scenario};
 use replab_scenario::draft::DraftStep;
@@ -67,7 +68,7 @@ fn commands_become_steps_in_their_order_and_a_text_follows_what_was_watched() {
         (
             2_600,
             Msg::Command(
-                replab_model::cluster::command::WorkloadCommand::Pause.into(),
+                replab_cluster::command::WorkloadCommand::Pause.into(),
                 CommandOrigin::Lab,
             ),
         ),

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use replab_model::OpId;
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::decisions::{Admission, Decision};
-use replab_model::cluster::messages::Msg;
-use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::cluster::old_rules::OldRule;
+use replab_cluster::command::CommandOrigin;
+use replab_cluster::decisions::{Admission, Decision};
+use replab_cluster::old_rules::OldRule;
+use replab_data::OpId;
+use replab_data::nodes::sql_result::SqlResult;
+use replab_lab::messages::Msg;
 use replab_recording::{ChainLink, Entry, FORMAT, Header, Home, RecordingChunk, encode_header, entries};
 
 use crate::pinned::{old_rules, pinned_files};

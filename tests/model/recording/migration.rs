@@ -1,8 +1,10 @@
 //! The names and wordings of format 2 that the stored recordings don't have, or whose loss their outcomes wouldn't show.
 
-use replab_model::cluster::messages::{Msg, OpOutput, Playback};
-use replab_model::cluster::nodes::sample::{NodeObservation, Observation};
-use replab_model::vocabulary::error_report::ErrorKind;
+use replab_data::error_report::ErrorKind;
+use replab_data::nodes::sample::{NodeObservation, Observation};
+use replab_data::outcome::OpOutput;
+use replab_lab::messages::Msg;
+use replab_lesson::playback::Playback;
 use replab_recording::{ChainLink, Header, encode_header};
 use serde_json::{Value, json};
 

@@ -1,15 +1,16 @@
 //! Typed passwords are masked in every message, and restored for the servers.
 
 use proptest::prelude::*;
-use replab_model::OpId;
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::command::{Command, CommandOrigin};
-use replab_model::cluster::messages::{Effect, LabConfig, Msg, OpOutcome, OpOutput};
-use replab_model::cluster::nodes::psql::PsqlEvent;
-use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, Observation};
-use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::cluster::nodes::statements::Execution;
-use replab_model::vocabulary::passwords::without_passwords;
+use replab_cluster::command::{Command, CommandOrigin};
+use replab_cluster::effect::Effect;
+use replab_data::OpId;
+use replab_data::action::Action;
+use replab_data::nodes::psql::PsqlEvent;
+use replab_data::nodes::sample::{LogLine, NodeObservation, Observation};
+use replab_data::nodes::sql_result::{Execution, SqlResult};
+use replab_data::outcome::{OpOutcome, OpOutput};
+use replab_data::passwords::without_passwords;
+use replab_lab::messages::{LabConfig, Msg};
 use replab_recording::PasswordMask;
 
 use crate::support::lesson_lab::name;

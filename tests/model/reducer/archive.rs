@@ -1,16 +1,15 @@
 //! The archive, from samples and listings alone: holes, how far a restore gets, warnings, faults and the size limit.
 
 use insta::assert_snapshot;
-use replab_model::cluster::archive::ArchiveMode;
-use replab_model::cluster::archive::archiver::{ArchiverSample, CommandKind};
-use replab_model::cluster::archive::listing::{StoreListing, StoredBackup};
-use replab_model::cluster::archive::segment::{SEGMENT_BYTES as MB, Segment};
-use replab_model::cluster::command::ArchiveAction;
-use replab_model::cluster::incident::lanes::LaneState;
-use replab_model::cluster::journal::Tone;
-use replab_model::cluster::nodes::setup::{Peer, Setup, Source};
-use replab_model::cluster::symptom::Symptom;
-use replab_model::lessons::condition::Condition;
+use replab_cluster::incident::lanes::LaneState;
+use replab_cluster::symptom::Symptom;
+use replab_data::action::ArchiveAction;
+use replab_data::archive::listing::{StoreListing, StoredBackup};
+use replab_data::archive::segment::{SEGMENT_BYTES as MB, Segment};
+use replab_data::archive::{ArchiveMode, ArchiverSample, CommandKind};
+use replab_data::nodes::setup::{Peer, Setup, Source};
+use replab_data::tone::Tone;
+use replab_lesson::condition::Condition;
 use replab_pg::archive::{archive_command, command_kind};
 
 use super::*;

@@ -1,10 +1,11 @@
 //! Changes that no command made: the lab derives roles, upstreams and histories from samples.
 
 use insta::assert_snapshot;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::nodes::setup::{DataCopy, Peer, Setup, Source};
-use replab_model::cluster::symptom::Symptom;
-use replab_model::vocabulary::passwords::without_passwords;
+use replab_cluster::journal::EntryKind;
+use replab_cluster::symptom::Symptom;
+use replab_data::nodes::setup::{DataCopy, Peer, Setup, Source};
+use replab_data::passwords::without_passwords;
+use replab_data::tone::Tone;
 use replab_observe::addresses::AddressBook;
 use replab_pg::conninfo::Conninfo;
 
@@ -345,7 +346,7 @@ fn passwords_are_hidden_in_log_lines() {
 fn lesson_cannot_write_a_host_that_is_an_address_in_disguise() {
     let parses = |host: &str| {
         format!("file s1 postgresql.conf primary_conninfo = 'host={host}'")
-            .parse::<replab_model::cluster::command::Command>()
+            .parse::<replab_cluster::command::Command>()
             .is_ok()
     };
     assert!(parses("smk"));

@@ -1,13 +1,14 @@
 //! The causes of problems: which error of the log explains what, and when the journal reports it.
 
 use insta::assert_snapshot;
-use replab_model::cluster::command::WhyCommand;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::log::known_errors::KNOWN_ERRORS;
-use replab_model::cluster::log::logged_errors::Activity;
-use replab_model::cluster::nodes::sample::{LogOrigin, ServerProcess};
-use replab_model::cluster::symptom::Symptom;
-use replab_model::diagnosis::explanation::Diagnosis;
+use replab_cluster::command::WhyCommand;
+use replab_cluster::journal::EntryKind;
+use replab_cluster::symptom::Symptom;
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_data::log::known_errors::KNOWN_ERRORS;
+use replab_data::log::logged_errors::Activity;
+use replab_data::nodes::sample::{LogOrigin, ServerProcess};
+use replab_data::tone::Tone;
 use replab_ui::windows::why::WhyWindow;
 
 use super::by_hand::{following, lab};

@@ -1,14 +1,17 @@
 //! Failovers: when one begins, who is asked, and what is fenced.
 
 use insta::assert_snapshot;
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::failover::detector::{FailoverCause, Probe};
-use replab_model::cluster::failover::handover::HandoverKind;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput};
-use replab_model::cluster::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role};
-use replab_model::vocabulary::ids::OpId;
-use replab_model::{Lsn, NodeName, Stamp};
+use replab_cluster::effect::Effect;
+use replab_cluster::failover::detector::FailoverCause;
+use replab_cluster::failover::handover::HandoverKind;
+use replab_cluster::journal::EntryKind;
+use replab_data::action::Action;
+use replab_data::failover::Probe;
+use replab_data::nodes::sample::{LogLine, NodeObservation, NodeState, Observation, Role};
+use replab_data::outcome::{HandoverResult, Milestone, OpOutput};
+use replab_data::tone::Tone;
+use replab_data::{Lsn, NodeName, OpId, Stamp};
+use replab_lab::messages::Msg;
 
 use super::slots::slot;
 use super::{BOTH, SLOW_STANDBY_GRACE_MS, actions, answer, asked_both, dies, primary, refuses, watched};
@@ -276,7 +279,7 @@ fn an_election_with_too_few_answers_waits_and_says_for_whom() {
         "it asks again"
     );
     assert!(lab.has(EntryKind::ElectionWaits, Tone::Warn));
-    let waiting: replab_model::lessons::condition::Condition = "handover = waiting".parse().unwrap();
+    let waiting: replab_lesson::condition::Condition = "handover = waiting".parse().unwrap();
     assert!(waiting.holds_with_value(lab.model.first_group().state()).0);
     lab.command("auto-failover off");
     lab.done(id, Ok(OpOutput::StandbysPolled(vec![answer("s2", 100)])));

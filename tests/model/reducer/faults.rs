@@ -1,13 +1,16 @@
 //! Faults of links and nodes: what is refused, what adds up, and what `heal` undoes.
 
 use insta::assert_snapshot;
-use replab_model::Fault;
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::{Effect, Msg, OpOutput, Platform};
-use replab_model::cluster::network::links::LinkEnd;
-use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::cluster::replication::status::LinkStatus;
+use replab_cluster::Fault;
+use replab_cluster::effect::Effect;
+use replab_cluster::journal::EntryKind;
+use replab_cluster::replication::status::LinkStatus;
+use replab_data::action::Action;
+use replab_data::network::links::LinkEnd;
+use replab_data::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_data::outcome::{OpOutput, Platform};
+use replab_data::tone::Tone;
+use replab_lab::messages::Msg;
 
 use super::{brought_up, last_faults, primary};
 use crate::support::journal::{HasJournal as _, refusal_of, result_of};

@@ -1,12 +1,12 @@
 //! What a synchronous rule guarantees, and when a guarantee is violated.
 
-use replab_model::cluster::messages::{Msg, OpOutput};
-use replab_model::cluster::work::ledger::{Ack, IdRange};
-use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
+use replab_data::outcome::OpOutput;
+use replab_data::terms::CommitLevel;
+use replab_data::work::node_rows::{ClusterReading, NodeReading};
+use replab_data::work::write_ids::{Ack, IdRange};
+use replab_lab::messages::Msg;
 
 use super::primary;
-use replab_model::vocabulary::terms::CommitLevel;
-
 use crate::support::simulated::{Lab, name};
 
 /// Writes acked under a rule are guaranteed only between two samples that found it in force.
@@ -28,7 +28,7 @@ fn guarantee_needs_the_rule_before_and_after() {
         lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
         let after = if change_between { "" } else { rule };
         lab.observe("p", primary(after, &[("s1", "sync", 100), ("s2", "async", 100)], 0));
-        replab_model::cluster::work::ledger::count(&lab.model.first_group().ledger.guaranteed)
+        replab_data::work::write_ids::count(&lab.model.first_group().ledger.guaranteed)
     };
     assert_eq!(run(false, CommitLevel::On), 10);
     assert_eq!(run(true, CommitLevel::On), 0);

@@ -1,13 +1,13 @@
 //! What happens to guarantees and rows when another server takes over.
 
 use insta::assert_snapshot;
-use replab_model::Stamp;
-use replab_model::cluster::failover::lineage::{Rejoined, RejoinedBy};
-use replab_model::cluster::messages::{HandoverResult, Milestone, Msg, OpOutput};
-use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation};
-use replab_model::cluster::work::ledger::{Ack, IdRange};
-use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
-use replab_model::vocabulary::ids::OpId;
+use replab_data::failover::histories::{Rejoined, RejoinedBy};
+use replab_data::nodes::sample::{NodeObservation, NodeState, Observation};
+use replab_data::outcome::{HandoverResult, Milestone, OpOutput};
+use replab_data::work::node_rows::{ClusterReading, NodeReading};
+use replab_data::work::write_ids::{Ack, IdRange};
+use replab_data::{OpId, Stamp};
+use replab_lab::messages::Msg;
 
 use super::{BOTH, answer, guaranteed, present, primary, taken_over, verdict};
 use crate::support::journal::{HasJournal as _, refusal_of, result_of};
@@ -50,7 +50,7 @@ fn guarantee_ends_when_the_second_primary_is_lost_at_once() {
         writes(&mut lab, 1, 10);
         lab.observe("p", primary(rule, &BOTH, 0));
         assert_eq!(
-            replab_model::cluster::work::ledger::count(&lab.model.first_group().ledger.guaranteed),
+            replab_data::work::write_ids::count(&lab.model.first_group().ledger.guaranteed),
             10
         );
         lab.command("kill p");

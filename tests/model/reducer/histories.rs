@@ -1,9 +1,10 @@
 //! Which history each node is on, when timeline IDs are ambiguous.
 
 use insta::assert_snapshot;
-use replab_model::cluster::failover::lineage::{Divergence, HistoryPair, Rejoined, RejoinedBy};
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::work::ledger::WriteIds;
+use replab_cluster::journal::EntryKind;
+use replab_data::failover::histories::{Divergence, HistoryPair, Rejoined, RejoinedBy};
+use replab_data::tone::Tone;
+use replab_data::work::write_ids::WriteIds;
 
 use super::*;
 use crate::support::journal::{HasJournal as _, refusal_of, result_of};

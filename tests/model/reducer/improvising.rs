@@ -1,10 +1,11 @@
 //! Commands in an unusual order, and the lab's advice afterwards. Where today's rules decide differently, each test also
 //! checks that an older recording keeps its outcome.
 
-use replab_model::cluster::journal::Tone;
-use replab_model::cluster::messages::{Effect, OpOutput};
-use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::commands::admit::confirmation_warning;
+use replab_cluster::effect::Effect;
+use replab_control::commands::admit::confirmation_warning;
+use replab_data::nodes::sample::NodeState;
+use replab_data::outcome::OpOutput;
+use replab_data::tone::Tone;
 
 use super::handovers::writes;
 use super::{BOTH, primary, taken_over, verdict};

@@ -1,9 +1,10 @@
 //! Names in a synchronous rule that aren't simply those of standbys.
 
 use insta::assert_snapshot;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::nodes::sample::{ReceiverRow, SlotRow};
-use replab_model::cluster::symptom::Symptom;
+use replab_cluster::journal::EntryKind;
+use replab_cluster::symptom::Symptom;
+use replab_data::nodes::sample::{ReceiverRow, SlotRow};
+use replab_data::tone::Tone;
 
 use super::slots::slot;
 use super::*;
@@ -126,7 +127,7 @@ const SLOTS: &[(&str, Option<i32>, bool)] = &[("s1", Some(11), false), ("s2", So
 /// Acknowledges writes between two samples of this primary. Returns how many are guaranteed.
 fn guaranteed_between(lab: &mut Lab, samples: [Sample; 2], first: u64) -> u64 {
     let [before, after] = samples;
-    let guaranteed = |lab: &Lab| replab_model::cluster::work::ledger::count(&lab.model.first_group().ledger.guaranteed);
+    let guaranteed = |lab: &Lab| replab_data::work::write_ids::count(&lab.model.first_group().ledger.guaranteed);
     lab.observe("p", before);
     let had = guaranteed(lab);
     let range = IdRange {

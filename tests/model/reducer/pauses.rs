@@ -1,8 +1,9 @@
 //! Who paused replay: the user, or PostgreSQL because a setting is lower than on the primary.
 
 use insta::assert_snapshot;
-use replab_model::Fault;
-use replab_model::cluster::journal::{EntryKind, Tone};
+use replab_cluster::Fault;
+use replab_cluster::journal::EntryKind;
+use replab_data::tone::Tone;
 
 use super::*;
 use crate::support::journal::{HasJournal as _, failure_of, refusal_of};

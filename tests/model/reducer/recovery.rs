@@ -1,10 +1,11 @@
 //! Delayed standbys and recovery targets: how they are shown, elected and healed.
 
 use insta::assert_snapshot;
-use replab_model::Fault;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::nodes::recovery::RecoveryTarget;
-use replab_model::cluster::nodes::setup::{Peer, Setup, Source};
+use replab_cluster::Fault;
+use replab_cluster::journal::EntryKind;
+use replab_data::nodes::recovery::RecoveryTarget;
+use replab_data::nodes::setup::{Peer, Setup, Source};
+use replab_data::tone::Tone;
 
 use super::*;
 use crate::screens::{picture, view};

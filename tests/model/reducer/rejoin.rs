@@ -1,15 +1,16 @@
 //! What is reported before a node rejoins or another one is promoted.
 
 use insta::assert_snapshot;
-use replab_model::Lsn;
-use replab_model::cluster::failover::lineage::{Rejoined, RejoinedBy};
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::{Milestone, Msg, OpOutput};
-use replab_model::cluster::nodes::sample::Sample;
-use replab_model::cluster::work::ledger::{Ack, IdRange, WriteIds};
-use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
-use replab_model::vocabulary::ids::OpId;
-use replab_model::vocabulary::sentences::Spoiler;
+use replab_cluster::journal::EntryKind;
+use replab_data::failover::histories::{Rejoined, RejoinedBy};
+use replab_data::nodes::sample::Sample;
+use replab_data::outcome::{Milestone, OpOutput};
+use replab_data::sentences::Spoiler;
+use replab_data::tone::Tone;
+use replab_data::work::node_rows::{ClusterReading, NodeReading};
+use replab_data::work::write_ids::{Ack, IdRange, WriteIds};
+use replab_data::{Lsn, OpId};
+use replab_lab::messages::Msg;
 use replab_report::Report;
 
 use super::{brought_up, primary};

@@ -1,16 +1,19 @@
 //! Two histories, two primaries, and who follows whom.
 
 use insta::assert_snapshot;
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::failover::detector::Probe;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::{Effect, HandoverResult, Milestone, Msg, OpOutput};
-use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
-use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::cluster::work::ledger::{Ack, IdRange};
-use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
-use replab_model::vocabulary::ids::OpId;
-use replab_model::{Fault, Lsn};
+use replab_cluster::Fault;
+use replab_cluster::effect::Effect;
+use replab_cluster::journal::EntryKind;
+use replab_cluster::replication::status::LinkStatus;
+use replab_data::action::Action;
+use replab_data::failover::Probe;
+use replab_data::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
+use replab_data::outcome::{HandoverResult, Milestone, OpOutput};
+use replab_data::tone::Tone;
+use replab_data::work::node_rows::{ClusterReading, NodeReading};
+use replab_data::work::write_ids::{Ack, IdRange};
+use replab_data::{Lsn, OpId};
+use replab_lab::messages::Msg;
 
 use super::{actions, answer, asked_both, dies, primary, taken_over, verdict, watched};
 use crate::support::journal::{HasJournal as _, failure_of, refusal_of, result_of};
@@ -118,8 +121,7 @@ fn two_promotions_off_one_timeline_are_two_timelines() {
             ..primary("", &[], 0)
         },
     );
-    let timelines =
-        |t: &replab_model::cluster::failover::handover::Timeline| (t.id, t.parent, t.fork, t.node.to_string());
+    let timelines = |t: &replab_cluster::failover::handover::Timeline| (t.id, t.parent, t.fork, t.node.to_string());
     let all: Vec<_> = lab.model.first_group().timelines.iter().map(timelines).collect();
     let of = |id, parent, fork: Option<u64>, node: &str| (id, parent, fork.map(Lsn), node.to_owned());
     let first = of(1, None, None, "p");
@@ -175,7 +177,7 @@ fn split_brain_is_flagged_with_the_cost_of_each_choice() {
     );
     assert!(lab.has(result_of("verify"), Tone::Warn));
     for condition in ["only_on(p) = 5", "lost_if_it_loses(s1) = 5", "lost = 5"] {
-        let condition: replab_model::lessons::condition::Condition = condition.parse().unwrap();
+        let condition: replab_lesson::condition::Condition = condition.parse().unwrap();
         assert!(
             condition.holds_with_value(lab.model.first_group().state()).0,
             "{condition}"

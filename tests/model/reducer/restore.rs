@@ -1,19 +1,18 @@
 //! Restores: their targets, the choice of the backup, the counts, and that a restored copy is no member of the cluster.
 
 use insta::assert_snapshot;
-use replab_model::cluster::command::Command;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::nodes::recovery::RecoveryTarget;
-use replab_model::cluster::nodes::setup::{DataCopy, Setup};
-use replab_model::cluster::restore::plan::RestoreAction;
-use replab_model::cluster::restore::{BackupContents, CopyReading, RestoreOutput};
-use replab_model::cluster::work::ledger::WriteIds;
+use replab_cluster::command::Command;
+use replab_cluster::journal::EntryKind;
+use replab_data::nodes::recovery::RecoveryTarget;
+use replab_data::nodes::setup::{DataCopy, Setup};
+use replab_data::restore::{BackupContents, CopyReading, RestoreAction, RestoreOutput};
+use replab_data::tone::Tone;
+use replab_data::work::write_ids::WriteIds;
 
 use super::*;
 use crate::screens::{picture, view};
 use crate::support::journal::{HasJournal as _, failure_of, refusal_of, result_of};
-use crate::support::simulated::journals;
-use crate::support::simulated::sample;
+use crate::support::simulated::{journals, sample};
 
 /// The servers' clock at the lab's start: 2001-09-09 01:46:40 GMT.
 const EPOCH_US: i64 = 1_000_000_000_000_000;

@@ -1,11 +1,13 @@
 //! Slots that keep WAL, and a disk that fills.
 
 use insta::assert_snapshot;
-use replab_model::Lsn;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::{Effect, Msg};
-use replab_model::cluster::nodes::sample::{Observation, Sample, SlotRow};
-use replab_model::cluster::symptom::Symptom;
+use replab_cluster::effect::Effect;
+use replab_cluster::journal::EntryKind;
+use replab_cluster::symptom::Symptom;
+use replab_data::Lsn;
+use replab_data::nodes::sample::{Observation, Sample, SlotRow};
+use replab_data::tone::Tone;
+use replab_lab::messages::Msg;
 
 use super::primary;
 use crate::support::journal::{HasJournal as _, finding, refusal_of};
@@ -54,7 +56,7 @@ fn endangered_slots_are_reported_once() {
     see(&mut lab, slot("unreserved", 5_000));
     assert!(lab.has(finding("p", Symptom::SlotKeepsWal), Tone::Warn));
     let condition = |text: &str, lab: &Lab| {
-        text.parse::<replab_model::lessons::condition::Condition>()
+        text.parse::<replab_lesson::condition::Condition>()
             .unwrap()
             .holds_with_value(lab.model.first_group().state())
             .0

@@ -1,11 +1,13 @@
 //! The reported status of a standby: idle, lagging, silent or disconnected.
 
 use insta::assert_snapshot;
-use replab_model::Lsn;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::{Msg, OpOutput};
-use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
-use replab_model::cluster::replication::status::LinkStatus;
+use replab_cluster::journal::EntryKind;
+use replab_cluster::replication::status::LinkStatus;
+use replab_data::Lsn;
+use replab_data::nodes::sample::{NodeObservation, NodeState, Observation, Role, Sample};
+use replab_data::outcome::OpOutput;
+use replab_data::tone::Tone;
+use replab_lab::messages::Msg;
 
 use super::primary;
 use crate::support::journal::HasJournal as _;

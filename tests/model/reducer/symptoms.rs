@@ -1,14 +1,13 @@
 //! Symptoms that no error announces: when each begins to count, and what a warning changes.
 
 use insta::assert_snapshot;
-use replab_model::cluster::archive::ArchiveMode;
-use replab_model::cluster::archive::archiver::ArchiverSample;
-use replab_model::cluster::command::WhyCommand;
-use replab_model::cluster::messages::{InFlight, WriterPulse};
-use replab_model::cluster::nodes::inspection::{Inspection, Session, Wait, WaitKind, XminHolder};
-use replab_model::cluster::nodes::sample::{LockWait, SlotRow, WaitingCommit};
-use replab_model::cluster::nodes::setup::{SampledSubscription, Setup};
-use replab_model::cluster::symptom::Symptom;
+use replab_cluster::command::WhyCommand;
+use replab_cluster::symptom::Symptom;
+use replab_data::archive::{ArchiveMode, ArchiverSample};
+use replab_data::nodes::inspection::{Inspection, Session, Wait, WaitKind, XminHolder};
+use replab_data::nodes::sample::{LockWait, SlotRow, WaitingCommit};
+use replab_data::nodes::setup::{SampledSubscription, Setup};
+use replab_data::work::writer::{InFlight, WriterPulse};
 use replab_report::Report;
 use replab_ui::windows::why::WhyWindow;
 

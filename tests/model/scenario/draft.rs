@@ -1,8 +1,8 @@
 //! Scenarios that a program writes.
 
-use replab_model::cluster::command::Command;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::lessons::script::StepKind;
+use replab_cluster::command::Command;
+use replab_data::nodes::topology::Topology;
+use replab_lesson::script::StepKind;
 use replab_scenario::draft::{Draft, DraftStep};
 use replab_scenario::{Diagnostics, check, parse};
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use replab_model::cluster::command::{Command, ParseCommandError};
+use replab_cluster::command::{Command, ParseCommandError};
 use replab_scenario::{Severity, check, parse};
 
 const HEADER: &str = "title = 't'\nsummary = 's'\n";

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::cluster::command::SettingContext;
+use replab_cluster::command::SettingContext;
 use replab_scenario::settings::check_value;
 
-const TABLE: &str = include_str!("../../../src/scenario/settings.tsv");
+const TABLE: &str = include_str!("../../../src/data/settings.tsv");
 
 #[test]
 fn settings_table_is_well_formed() {

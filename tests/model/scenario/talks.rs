@@ -1,7 +1,7 @@
 //! What a talk's file and `--from` can say.
 
-use replab_model::cluster::command::Command;
-use replab_model::cluster::nodes::topology::Topology;
+use replab_cluster::command::Command;
+use replab_data::nodes::topology::Topology;
 use replab_scenario::{check, parse, step_to_start_at};
 
 use crate::support::lesson_lab::name;

@@ -1,13 +1,13 @@
 //! psql below the picture: its room, its title, who has the keys, and the transcript of its statements.
 
 use insta::assert_snapshot;
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::messages::{Msg, OpOutput};
-use replab_model::cluster::nodes::psql::{PsqlConnection, PsqlEvent};
-use replab_model::cluster::nodes::sample::{NodeObservation, NodeState, Observation, WaitingCommit};
-use replab_model::cluster::nodes::session_waits::BlockedSession;
-use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::cluster::nodes::statements::Execution;
+use replab_cluster::command::CommandOrigin;
+use replab_data::nodes::inspection::BlockedSession;
+use replab_data::nodes::psql::{PsqlConnection, PsqlEvent};
+use replab_data::nodes::sample::{NodeObservation, NodeState, Observation, WaitingCommit};
+use replab_data::nodes::sql_result::{Execution, SqlResult};
+use replab_data::outcome::OpOutput;
+use replab_lab::messages::Msg;
 use replab_ui::input::keys::{Intent, Key};
 use replab_ui::panels::terminal::{Program, RunState};
 use replab_ui::view::{Medium, View};

@@ -1,7 +1,7 @@
 //! Keys and the mouse: which command comes of them.
 
 use insta::assert_snapshot;
-use replab_model::cluster::command::{Command, RuleCommand};
+use replab_cluster::command::{Command, RuleCommand};
 use replab_ui::input::keys::{Intent, Key, KeyInput, QuitMode};
 use replab_ui::view::{Panel, View};
 

@@ -1,8 +1,8 @@
 //! In a lesson: keys that the step didn't ask for, commands that are typed outside the shell, and what the shell and
 //! windows may cover.
 
-use replab_model::Lab;
-use replab_model::lessons::script::{Step, StepProgress};
+use replab_lab::Lab;
+use replab_lesson::script::{Step, StepProgress};
 use replab_scenario::course::BUILT_IN;
 use replab_ui::input::keys::{Intent, Key, QuitMode};
 use replab_ui::next_lesson::NextLesson;
@@ -13,8 +13,7 @@ use replab_ui::windows::confirm::{ConfirmWindow, Confirmation};
 
 use super::{flatten, picture, press, view};
 use crate::support::models::{self, name};
-use crate::support::screen::enter_terminal;
-use crate::support::screen::reads;
+use crate::support::screen::{enter_terminal, reads};
 
 const SMALL: (u16, u16) = (80, 24);
 

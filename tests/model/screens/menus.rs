@@ -1,8 +1,8 @@
 //! Lists and windows.
 
 use insta::assert_snapshot;
-use replab_model::Lab;
-use replab_model::cluster::command::Command;
+use replab_cluster::command::Command;
+use replab_lab::Lab;
 use replab_ui::input::bindings::TABLE;
 use replab_ui::input::keys::{Intent, Key};
 use replab_ui::view::{Panel, View};
@@ -33,7 +33,7 @@ fn the_list_of_steps_spoils_nothing() {
     assert!(begun.contains("Last."), "{begun}");
     assert!(begun.contains("nothing returns any more"), "{begun}");
     model.edit_lesson(|script| {
-        (script.at, script.progress) = (0, replab_model::lessons::script::StepProgress::NotStarted);
+        (script.at, script.progress) = (0, replab_lesson::script::StepProgress::NotStarted);
         script.results.clear();
     });
     let fresh = at(&model);
@@ -52,7 +52,7 @@ fn the_list_of_steps_spoils_nothing() {
 /// Enter in the list goes to the step under the cursor, but not to the one where the lesson is.
 #[test]
 fn the_list_of_steps_leads_to_each() {
-    use replab_model::cluster::messages::Playback;
+    use replab_lesson::playback::Playback;
     let model = crate::support::models::lesson_asks();
     let go = |keys: &[Key]| {
         let mut view = with(ContentsWindow { selected: None });

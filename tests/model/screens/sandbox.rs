@@ -1,14 +1,16 @@
 //! The sandbox leads to a failover: the key line, the predicted loss, lag against the primary, and the windows on the way.
 
-use replab_model::cluster::command::Command;
-use replab_model::cluster::journal::{Actor, EntryKind, Tone};
-use replab_model::cluster::messages::{Msg, WriterPulse};
-use replab_model::cluster::nodes::sample::{NodeState, Sample};
-use replab_model::cluster::replication::takeover::Takeover;
-use replab_model::cluster::work::burst::Burst;
-use replab_model::cluster::work::ledger::{Ack, IdRange};
-use replab_model::lessons::script::{HighlightTarget, ScreenPart, StepProgress};
-use replab_model::{Lab, Lsn};
+use replab_cluster::command::Command;
+use replab_cluster::journal::{Actor, EntryKind};
+use replab_cluster::replication::takeover::Takeover;
+use replab_data::Lsn;
+use replab_data::nodes::sample::{NodeState, Sample};
+use replab_data::tone::Tone;
+use replab_data::work::write_ids::{Ack, IdRange};
+use replab_data::work::writer::{Burst, WriterPulse};
+use replab_lab::Lab;
+use replab_lab::messages::Msg;
+use replab_lesson::script::{HighlightTarget, ScreenPart, StepProgress};
 use replab_ui::input::keys::{Intent, Key};
 use replab_ui::view::{Panel, View};
 

@@ -3,7 +3,7 @@
 use insta::assert_snapshot;
 use proptest::prelude::*;
 use ratatui::style::Modifier;
-use replab_model::Lab;
+use replab_lab::Lab;
 use replab_ui::panels::terminal::{Emulator, Program};
 use replab_ui::view::View;
 

@@ -1,7 +1,7 @@
 //! How a sandbox's view follows the lab.
 
-use replab_model::cluster::messages::OpOutput;
-use replab_model::cluster::nodes::sample::NodeState;
+use replab_data::nodes::sample::NodeState;
+use replab_data::outcome::OpOutput;
 use replab_ui::input::keys::Key;
 use replab_ui::suggestions::{Suggestion, Suggestions};
 use replab_ui::{Panel, View};

@@ -1,7 +1,8 @@
 //! Messages are shown in full and cover nothing.
 
-use replab_model::cluster::command::Command;
-use replab_model::cluster::journal::{Actor, Tone};
+use replab_cluster::command::Command;
+use replab_cluster::journal::Actor;
+use replab_data::tone::Tone;
 use replab_ui::Glyphs;
 use replab_ui::input::bindings::TABLE;
 use replab_ui::input::keys::{Intent, Key, KeyInput};
@@ -252,7 +253,7 @@ fn words_on_the_screen_are_explained() {
 /// waits on a server that is down.
 #[test]
 fn write_metrics_name_their_time_and_server() {
-    use replab_model::cluster::work::verdict::SplitBrainSide;
+    use replab_cluster::work::verdict::SplitBrainSide;
     let mut model = crate::support::models::split_brain();
     let v = model.groups[0].verification.as_mut().unwrap();
     v.sides = [

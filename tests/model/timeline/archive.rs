@@ -1,17 +1,19 @@
 //! The archive on the timeline.
 
 use insta::assert_snapshot;
-use replab_model::cluster::archive::listing::{StoreListing, StoredBackup};
-use replab_model::cluster::archive::segment::Segment;
-use replab_model::cluster::incident::archive::ArchiveLanes;
-use replab_model::cluster::incident::lanes::LaneState;
-use replab_model::cluster::messages::{Msg, OpOutput};
-use replab_model::cluster::nodes::recovery::RecoveryTarget;
-use replab_model::cluster::nodes::sample::{Observation, Role, Sample};
-use replab_model::cluster::nodes::setup::{DataCopy, Setup};
-use replab_model::cluster::restore::{BackupContents, CopyReading, RestoreOutput};
-use replab_model::cluster::work::ledger::WriteIds;
-use replab_model::{Lab, Lsn};
+use replab_cluster::incident::archive::ArchiveLanes;
+use replab_cluster::incident::lanes::LaneState;
+use replab_data::Lsn;
+use replab_data::archive::listing::{StoreListing, StoredBackup};
+use replab_data::archive::segment::Segment;
+use replab_data::nodes::recovery::RecoveryTarget;
+use replab_data::nodes::sample::{Observation, Role, Sample};
+use replab_data::nodes::setup::{DataCopy, Setup};
+use replab_data::outcome::OpOutput;
+use replab_data::restore::{BackupContents, CopyReading, RestoreOutput};
+use replab_data::work::write_ids::WriteIds;
+use replab_lab::Lab;
+use replab_lab::messages::Msg;
 use replab_report::{Report, ReportFormat};
 use replab_ui::view::Panel;
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use fastrand::Rng;
-use replab_model::Stamp;
-use replab_model::cluster::incident::acks::{AckLog, MAX_BATCHES};
-use replab_model::cluster::incident::diagram::Diagram;
-use replab_model::cluster::incident::lanes::{LaneState, MAX_SPANS};
-use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::cluster::work::ledger::{IdRange, WriteIds};
-use replab_model::vocabulary::time_axis::TimeAxis;
+use replab_cluster::incident::acks::{AckLog, MAX_BATCHES};
+use replab_cluster::incident::diagram::Diagram;
+use replab_cluster::incident::lanes::{LaneState, MAX_SPANS};
+use replab_data::Stamp;
+use replab_data::nodes::sample::NodeState;
+use replab_data::time_axis::TimeAxis;
+use replab_data::work::write_ids::{IdRange, WriteIds};
 use replab_ui::Panel;
 
 use super::story::Story;

@@ -3,11 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::cluster::messages::{InFlight, Msg, OpOutput, WriterPulse};
-use replab_model::cluster::nodes::sample::{NodeState, Role, Sample, SenderRow};
-use replab_model::cluster::work::ledger::{Ack, IdRange, WriteIds};
-use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
-use replab_model::{Lsn, Node, NodeName, Stamp};
+use replab_cluster::Node;
+use replab_data::nodes::sample::{NodeState, Role, Sample, SenderRow};
+use replab_data::outcome::OpOutput;
+use replab_data::work::node_rows::{ClusterReading, NodeReading};
+use replab_data::work::write_ids::{Ack, IdRange, WriteIds};
+use replab_data::work::writer::{InFlight, WriterPulse};
+use replab_data::{Lsn, NodeName, Stamp};
+use replab_lab::messages::Msg;
 
 use crate::support::simulated::{Lab, name, sample, sender, standby};
 

@@ -1,8 +1,10 @@
 //! The commit latency on the screen, and the measured effect of a change.
 
 use insta::assert_snapshot;
-use replab_model::cluster::messages::{Msg, OpOutput, WriterPulse};
-use replab_model::cluster::work::commit_cost::Latency::{self, Blocked, Micros};
+use replab_cluster::work::commit_cost::Latency::{self, Blocked, Micros};
+use replab_data::outcome::OpOutput;
+use replab_data::work::writer::WriterPulse;
+use replab_lab::messages::Msg;
 
 use crate::screens::{picture, view};
 use crate::support::simulated::Lab;

@@ -1,16 +1,18 @@
 //! A command issued right after another one is validated against a sufficiently recent sample.
 
 use insta::assert_snapshot;
-use replab_model::cluster::command::action::Action;
-use replab_model::cluster::failover::election::PollAnswer;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::{Effect, HandoverResult, Milestone, Msg, OpOutcome, OpOutput};
-use replab_model::cluster::nodes::sample::{NodeState, Sample};
-use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::cluster::work::ledger::WriteIds;
-use replab_model::cluster::work::node_rows::{ClusterReading, NodeReading};
-use replab_model::vocabulary::ids::OpId;
-use replab_model::{ExactStep, Lsn};
+use replab_cluster::effect::Effect;
+use replab_cluster::journal::EntryKind;
+use replab_data::action::Action;
+use replab_data::failover::PollAnswer;
+use replab_data::nodes::sample::{NodeState, Sample};
+use replab_data::nodes::sql_result::SqlResult;
+use replab_data::outcome::{HandoverResult, Milestone, OpOutcome, OpOutput};
+use replab_data::tone::Tone;
+use replab_data::work::node_rows::{ClusterReading, NodeReading};
+use replab_data::work::write_ids::WriteIds;
+use replab_data::{ExactStep, Lsn, OpId};
+use replab_lab::messages::Msg;
 
 use super::{row, two_primaries};
 use crate::support::journal::{HasJournal as _, refusal_of};
@@ -124,8 +126,8 @@ fn rejoined_node_is_not_rejoined_twice() {
         },
     );
     lab.command("rejoin p");
-    let back = replab_model::cluster::failover::lineage::Rejoined {
-        method: replab_model::cluster::failover::lineage::RejoinedBy::Straight,
+    let back = replab_data::failover::histories::Rejoined {
+        method: replab_data::failover::histories::RejoinedBy::Straight,
         fallback_reason: None,
         source: name("s1"),
         fork: None,

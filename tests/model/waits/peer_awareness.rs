@@ -1,12 +1,11 @@
 //! What the other side of a link can know.
 
 use insta::assert_snapshot;
-use replab_model::cluster::journal::EntryKind;
-use replab_model::cluster::messages::OpOutput;
-use replab_model::cluster::nodes::sample::Sample;
+use replab_cluster::journal::EntryKind;
+use replab_data::nodes::sample::Sample;
+use replab_data::outcome::OpOutput;
 
-use super::row;
-use super::two_primaries;
+use super::{row, two_primaries};
 use crate::support::journal::{HasJournal as _, result_of};
 use crate::support::simulated::{Lab, journals, name, primary_with_rule};
 

@@ -1,6 +1,6 @@
 //! A drill's hand-in is graded by its recorded test, whatever the order of its choices and the name of its variant.
 
-use replab_model::lessons::script::{FailureKind, TestFailure};
+use replab_data::experiment::{FailureKind, TestFailure};
 
 use super::*;
 

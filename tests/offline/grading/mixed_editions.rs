@@ -1,6 +1,6 @@
 //! A class that has played several editions of one lesson gets fair points.
 
-use replab_model::lessons::script::Script;
+use replab_lesson::script::Script;
 use replab_scenario::{SHIPPED, released};
 
 use super::*;

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 
 use fastrand::Rng;
 use replab_homework::SavedAttempt;
-use replab_model::lessons::script::StepProgress;
+use replab_lesson::script::StepProgress;
 use replab_report::learner::LearnerReport;
 
 use super::*;

@@ -1,7 +1,7 @@
 //! The task that 02284adf has saved in lesson 71, resumed in other editions of that lesson.
 
 use replab_homework::SavedAttempt;
-use replab_model::lessons::script::{Bookmark, Script};
+use replab_lesson::script::{Bookmark, Script};
 use replab_scenario::{Consent, Edition, Scenario};
 
 use super::editions::text_of;

@@ -1,8 +1,8 @@
 //! The gradebook has no number for work that wasn't read, matched or replayed to its end.
 
-use replab_model::Stamp;
-use replab_model::cluster::decisions::Decision;
-use replab_model::cluster::decisions::step_record::Solver;
+use replab_cluster::decisions::Decision;
+use replab_cluster::decisions::step_record::Solver;
+use replab_data::Stamp;
 use replab_recording::read_header;
 
 use super::*;

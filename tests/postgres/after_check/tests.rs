@@ -1,10 +1,10 @@
 //! Breaks each rule of the after-check on purpose.
 
-use replab_model::cluster::archive::ArchiveMode;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-
 use std::time::Duration;
+
+use replab_data::archive::ArchiveMode;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
 
 use super::{Baseline, Difference, Expected, Rule};
 use crate::support::harness::{DEADLINE, Harness};

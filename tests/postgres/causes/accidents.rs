@@ -1,12 +1,13 @@
 //! Accidents from public reports: what the lab says about them, and that its own commands do no harm afterwards.
 
-use replab_model::LabModel;
-use replab_model::cluster::archive::archiver::ArchiverState;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::sample::Role;
-use replab_model::cluster::symptom::Symptom;
-use replab_model::diagnosis::explanation::Diagnosis;
+use replab_cluster::archive::archiver::ArchiverState;
+use replab_cluster::journal::EntryKind;
+use replab_cluster::symptom::Symptom;
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_data::nodes::sample::Role;
+use replab_data::tone::Tone;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::LabModel;
 
 use super::known_errors::WRITE_WAL;
 use super::{problems, until_cause, until_healthy};
@@ -460,10 +461,7 @@ async fn rejoin_counts_the_rows_of_a_standby_that_cannot_restart(mut harness: Ha
 
     run(&mut harness, &["shell s2 rm -r $PGDATA/pg_twophase", "rejoin s2"]).await;
     let discarded = harness.model().rejoins[0].2.discarded_rows.clone().unwrap();
-    assert_eq!(
-        replab_model::cluster::work::ledger::count(&discarded),
-        rows[0] - rows[1]
-    );
+    assert_eq!(replab_data::work::write_ids::count(&discarded), rows[0] - rows[1]);
     harness.close().await;
 }
 

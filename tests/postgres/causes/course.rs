@@ -5,11 +5,11 @@ mod list;
 
 use std::time::Instant;
 
-use replab_model::Lab;
-use replab_model::cluster::archive::ArchiveMode;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::patroni::PatroniPlan;
+use replab_data::archive::ArchiveMode;
+use replab_data::nodes::topology::Topology;
+use replab_data::patroni::PatroniPlan;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::Lab;
 
 use self::list::{Fact, Finding, HealthySetup, LIST, LabShape, ProvokedFailure};
 use crate::runner::{Declaration, Test, Tier, on_two_workers};

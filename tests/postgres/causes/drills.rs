@@ -1,10 +1,11 @@
 //! Plays each variant of the drills as a learner would. The other tests of `why` take these faults from the drills, too.
 
-use replab_model::cluster::command::ShellLine;
-use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::diagnosis::status::NodeStatus;
-use replab_model::lessons::script::{Script, Step as LessonStep, StepKind};
-use replab_model::{Lab, LabModel};
+use replab_cluster::command::ShellLine;
+use replab_control::diagnosis::status::NodeStatus;
+use replab_lab::messages::Msg;
+use replab_lab::{Lab, LabModel};
+use replab_lesson::playback::Playback;
+use replab_lesson::script::{Script, Step as LessonStep, StepKind};
 use replab_report::learner::LearnerReport;
 
 use super::screen;

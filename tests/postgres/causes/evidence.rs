@@ -1,10 +1,11 @@
 //! Causes that resemble others. The lab must show the fact that distinguishes them, and offer no fix that would do harm.
 
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::symptom::Symptom;
-use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::{Lab, LabModel};
+use replab_cluster::journal::EntryKind;
+use replab_cluster::symptom::Symptom;
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_data::tone::Tone;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::{Lab, LabModel};
 
 use super::contents::{assert_identical, differences};
 use super::known_errors::WRITE_WAL;
@@ -272,7 +273,7 @@ async fn lock_advice_names_the_table_of_the_process_that_it_names(mut harness: H
         .await;
     let of_holder = |model: LabModel| {
         model.findings().into_iter().find_map(|found| match found.cause {
-            replab_model::diagnosis::findings::Cause::Lock(lock) if lock.pid.to_string() == holder => {
+            replab_control::diagnosis::findings::Cause::Lock(lock) if lock.pid.to_string() == holder => {
                 Some(lock.clone())
             }
             _ => None,

@@ -1,9 +1,9 @@
 //! `files` says why a line isn't in force, and only a user's edit gets a warning.
 
-use replab_model::Lab;
-use replab_model::cluster::journal::Tone;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::symptom::Symptom;
+use replab_cluster::symptom::Symptom;
+use replab_data::tone::Tone;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::Lab;
 
 use super::{findings, problems, until_cause};
 use crate::support::harness::{Harness, name};

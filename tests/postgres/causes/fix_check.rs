@@ -1,8 +1,8 @@
 //! Types a fix that `why` shows, and checks that it repairs its node and breaks nothing else.
 
-use replab_model::Node;
-use replab_model::cluster::log::known_errors::Remedy;
-use replab_model::diagnosis::explanation::Diagnosis;
+use replab_cluster::Node;
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_data::log::known_errors::Remedy;
 
 use super::contents::{CREATE_CUSTOMERS, Rows, assert_identical, assert_still_has, rows_of};
 use super::steps::{assert_works, type_in};

@@ -1,8 +1,8 @@
 //! The fixes that don't come from the table of known errors, and those that once did harm.
 
-use replab_model::Lab;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::diagnosis::explanation::Diagnosis;
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::Lab;
 
 use super::drills::{MISSING_ROWS, STALE_REPLICA, fault_of};
 use super::fix_check::{BeforeFault, check_fix};

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use replab_model::Lab;
-use replab_model::cluster::command::Command;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::symptom::Symptom;
-use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::diagnosis::situation::Situation;
+use replab_cluster::command::Command;
+use replab_cluster::symptom::Symptom;
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_control::diagnosis::situation::Situation;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::Lab;
 
 use super::steps::{play, run, type_in};
 use super::{findings, problems, until_cause};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::cluster::log::known_errors::{KNOWN_ERRORS, Remedy};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
+use replab_data::log::known_errors::{KNOWN_ERRORS, Remedy};
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
 
 use super::contents::CREATE_CUSTOMERS;
 use super::drills::{FILLING_DISK, HANGING_COMMITS, MISSING_ROWS, STALE_REPLICA, fault_of};

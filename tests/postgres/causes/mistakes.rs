@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::NodeName;
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::journal::{Actor, Tone};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::patroni::PatroniPlan;
+use replab_cluster::journal::Actor;
+use replab_data::NodeName;
+use replab_data::nodes::topology::Topology;
+use replab_data::patroni::PatroniPlan;
+use replab_data::tone::Tone;
+use replab_data::work::writer::{Rate, WriterPlan};
 
 use super::oracle::{NODES, TABLES, check_status, recovery_states};
 use crate::support::harness::Harness;

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use replab_model::Lab;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::Lab;
 
 use super::steps::{play, reload, run, steps};
 use super::{findings, known_errors};

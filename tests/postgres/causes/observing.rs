@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::symptom::Symptom;
-use replab_model::{Lab, LabModel};
+use replab_cluster::command::CommandOrigin;
+use replab_cluster::journal::EntryKind;
+use replab_cluster::symptom::Symptom;
+use replab_data::nodes::topology::Topology;
+use replab_data::tone::Tone;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::{Lab, LabModel};
 
 use super::steps::{check, play, reload, run};
 use super::{until_cause, until_healthy};

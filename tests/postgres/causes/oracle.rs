@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use replab_model::diagnosis::status::NodeStatus;
+use replab_control::diagnosis::status::NodeStatus;
 
 use crate::support::harness::Harness;
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use replab_model::cluster::archive::ArchiveMode;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::patroni::PatroniPlan;
+use replab_data::archive::ArchiveMode;
+use replab_data::nodes::topology::Topology;
+use replab_data::patroni::PatroniPlan;
+use replab_data::work::writer::WriterPlan;
 
 use crate::support::harness::Harness;
 use crate::support::images::engine_or_skip;

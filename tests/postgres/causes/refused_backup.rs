@@ -1,7 +1,7 @@
 //! `why` says which server has refused a node's `pg_basebackup`, and its advice leads to a copy.
 
-use replab_model::Lab;
-use replab_model::cluster::messages::WriterPlan;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::Lab;
 
 use super::{problems, until_cause};
 use crate::support::harness::Harness;

@@ -1,8 +1,8 @@
 //! Steps that break a node, and the common check of what the lab says about it and of the fix that it shows.
 
-use replab_model::Lab;
-use replab_model::cluster::command::ShellLine;
-use replab_model::diagnosis::explanation::Diagnosis;
+use replab_cluster::command::ShellLine;
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_lab::Lab;
 
 use super::drills::{MISSING_ROWS, setup_of};
 use super::fix_check::{BeforeFault, check_fix};

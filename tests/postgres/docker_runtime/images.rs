@@ -1,8 +1,8 @@
 //! Images, engines that hang, and what containers may do.
 
 use bollard::query_parameters::InspectImageOptions;
-use replab_model::NodeName;
-use replab_model::cluster::nodes::sample::NodeState;
+use replab_data::NodeName;
+use replab_data::nodes::sample::NodeState;
 use replab_runtime::docker::{self, ImageChoice};
 use replab_runtime::{DataOrigin, NodeFile, NodePath, Power as _, Provision as _, RuntimeEvent};
 

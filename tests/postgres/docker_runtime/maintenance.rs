@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bollard::query_parameters::KillContainerOptionsBuilder;
-use replab_model::NodeName;
-use replab_model::cluster::nodes::sample::NodeState;
+use replab_data::NodeName;
+use replab_data::nodes::sample::NodeState;
 use replab_runtime::docker::Engine;
 use replab_runtime::{NodeFile, NodeJob, NodePath, Nodes as _, Power as _, Provision as _, RuntimeEvent};
 

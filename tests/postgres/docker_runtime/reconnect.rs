@@ -1,7 +1,7 @@
 //! An engine that disconnects and reconnects.
 
-use replab_model::NodeName;
-use replab_model::cluster::nodes::sample::NodeState;
+use replab_data::NodeName;
+use replab_data::nodes::sample::NodeState;
 use replab_runtime::docker::{self, Engine};
 use replab_runtime::{Power as _, Provision as _, RuntimeEvent};
 

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use replab_model::cluster::nodes::sample::NodeState;
+use replab_data::nodes::sample::NodeState;
 use replab_runtime::{NodeFile, NodePath, Nodes as _, Power as _, Provision as _, RuntimeEvent};
 
-use super::job;
-use super::{Lab, TIMEOUT, name, query};
+use super::{Lab, TIMEOUT, job, name, query};
 
 pub(super) async fn states_are_reported(lab: &mut Lab) {
     let s1 = name("s1");

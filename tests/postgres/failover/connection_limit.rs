@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
+use replab_cluster::journal::EntryKind;
+use replab_data::nodes::topology::Topology;
+use replab_data::tone::Tone;
+use replab_data::work::writer::WriterPlan;
 use replab_pg::sql::{CONTROL_ROLE, DATABASE};
 use tokio_postgres::{Client, NoTls};
 

@@ -1,8 +1,9 @@
 //! Two primaries, and two histories.
 
-use replab_model::cluster::failover::lineage::RejoinedBy;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::work::ledger::count;
+use replab_cluster::journal::EntryKind;
+use replab_data::failover::histories::RejoinedBy;
+use replab_data::tone::Tone;
+use replab_data::work::write_ids::count;
 
 use super::{
     assert_refused, assert_rejoined, assert_standby_of, catch_up, last_rejoin, quiesce, steady, wait_for_writes,

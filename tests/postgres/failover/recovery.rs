@@ -1,6 +1,6 @@
 //! Delayed standbys, recovery targets and unlogged tables across `heal`, switchovers and failovers.
 
-use replab_model::Fault;
+use replab_cluster::Fault;
 use replab_report::Report;
 
 use super::{

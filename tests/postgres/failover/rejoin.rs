@@ -1,10 +1,11 @@
 //! How an old primary rejoins.
 
-use replab_model::LabModel;
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::failover::lineage::RejoinedBy;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::work::ledger::count;
+use replab_cluster::command::CommandOrigin;
+use replab_cluster::journal::EntryKind;
+use replab_data::failover::histories::RejoinedBy;
+use replab_data::tone::Tone;
+use replab_data::work::write_ids::count;
+use replab_lab::LabModel;
 use replab_runtime::NodePath;
 
 use super::{ROWS, assert_refused, assert_rejoined, fork_in, last_rejoin, lost, quiesce, steady, wait_for_writes};
@@ -77,10 +78,8 @@ async fn the_old_primary_is_rewound(mut harness: Harness) {
         ),
         (RejoinedBy::Rewound, None, Ok(only))
     );
-    let acknowledged = replab_model::cluster::work::ledger::ids_intersection(
-        &found.discarded_rows.unwrap(),
-        &harness.model().ledger.acked,
-    );
+    let acknowledged =
+        replab_data::work::write_ids::ids_intersection(&found.discarded_rows.unwrap(), &harness.model().ledger.acked);
     assert_eq!(count(&acknowledged), only, "they were all acknowledged");
     let fork = harness
         .psql("s1", "SELECT pg_read_file('pg_wal/00000002.history')")

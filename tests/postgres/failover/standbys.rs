@@ -2,13 +2,14 @@
 
 use std::fs;
 
-use replab_model::LabModel;
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::failover::lineage::RejoinedBy;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::work::ledger::count;
-use replab_model::vocabulary::ids::OpId;
+use replab_cluster::command::CommandOrigin;
+use replab_cluster::journal::EntryKind;
+use replab_data::OpId;
+use replab_data::failover::histories::RejoinedBy;
+use replab_data::nodes::topology::Topology;
+use replab_data::tone::Tone;
+use replab_data::work::write_ids::count;
+use replab_lab::LabModel;
 use replab_runtime::NodePath;
 
 use super::{ROWS, assert_rejoined, assert_standby_of, catch_up, last_rejoin, lost, quiesce, steady, wait_for_writes};
@@ -259,7 +260,7 @@ async fn promotion_overrides_what_holds_replay_back(mut harness: Harness) {
 /// If the old primary can't be fenced, no standby is promoted: it may still acknowledge writes.
 #[lab_test(short, multi_thread)]
 async fn no_promotion_without_fencing() {
-    let topology = replab_model::cluster::nodes::topology::Topology::primary_with_standbys(2);
+    let topology = replab_data::nodes::topology::Topology::primary_with_standbys(2);
     let Some((mut harness, mut proxy)) = Harness::in_docker_via_proxy(18, topology, steady()).await else {
         return;
     };
@@ -273,7 +274,7 @@ async fn no_promotion_without_fencing() {
         .session
         .submit(
             "cut p | s1 s2".parse().unwrap(),
-            replab_model::cluster::command::CommandOrigin::User,
+            replab_cluster::command::CommandOrigin::User,
         )
         .unwrap();
     harness.until_entry(failure_of("failover"), Tone::Bad).await;

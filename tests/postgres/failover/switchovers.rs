@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use replab_model::LabModel;
-use replab_model::cluster::command::{Command, CommandOrigin};
-use replab_model::cluster::failover::lineage::RejoinedBy;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::work::ledger::count;
-use replab_model::commands::admit::check_admission;
+use replab_cluster::command::{Command, CommandOrigin};
+use replab_cluster::journal::EntryKind;
+use replab_control::commands::admit::check_admission;
+use replab_data::failover::histories::RejoinedBy;
+use replab_data::tone::Tone;
+use replab_data::work::write_ids::count;
+use replab_lab::LabModel;
 
 use super::{
     ROWS, acked, assert_refused, assert_standby_of, check_timings, fork_in, last_handover, last_rejoin, lost, quiesce,

@@ -1,9 +1,9 @@
 //! A lock that clients wait for is reported with its holder.
 
-use replab_model::cluster::journal::Tone;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::symptom::Symptom;
+use replab_cluster::symptom::Symptom;
+use replab_data::nodes::topology::Topology;
+use replab_data::tone::Tone;
+use replab_data::work::writer::WriterPlan;
 
 use crate::support::harness::Harness;
 use crate::support::journal::finding;

@@ -1,8 +1,9 @@
 //! A query that exceeds a node's memory is reported as out of memory, not only as a crash.
 
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
+use replab_cluster::journal::EntryKind;
+use replab_data::nodes::topology::Topology;
+use replab_data::tone::Tone;
+use replab_data::work::writer::WriterPlan;
 
 use crate::support::harness::{Harness, name};
 use crate::support::journal::HasJournal as _;
@@ -21,7 +22,7 @@ async fn out_of_memory_query_is_reported() {
 
     assert!(harness.try_psql("p", LARGE).await.is_err(), "512 MB are too few for it");
     let is_reported =
-        |m: replab_model::LabModel| m.has(EntryKind::OutOfMemory(name("p")), Tone::Bad) && m.mentions("512 MB");
+        |m: replab_lab::LabModel| m.has(EntryKind::OutOfMemory(name("p")), Tone::Bad) && m.mentions("512 MB");
     harness.until_true("the cause", is_reported).await;
     harness.until_psql("p", "SELECT 1", "1").await;
     harness.close().await;

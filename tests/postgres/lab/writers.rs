@@ -2,7 +2,8 @@
 
 use std::time::Instant;
 
-use replab_model::{ExactStep, LabModel, Stamp};
+use replab_data::{ExactStep, Stamp};
+use replab_lab::LabModel;
 
 use super::{ROWS, acked, no_commit_waits, quiesce, steady};
 use crate::support::harness::{DEADLINE, Harness, name};

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use bollard::query_parameters::KillContainerOptionsBuilder;
-use replab_model::LabModel;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
+use replab_cluster::journal::EntryKind;
+use replab_data::nodes::topology::Topology;
+use replab_data::tone::Tone;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::LabModel;
 use replab_runtime::docker::RelayMode;
 
 use super::{arrives, blocked};

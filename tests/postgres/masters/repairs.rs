@@ -1,8 +1,8 @@
 //! `ddl`, `diff`, `resolve` and `conflict-policy` in the cases where they once reported success on servers that
 //! differed.
 
-use replab_model::LabModel;
-use replab_model::cluster::symptom::Symptom;
+use replab_cluster::symptom::Symptom;
+use replab_lab::LabModel;
 
 use super::servers::{LARGE_VALUE, Servers};
 use crate::support::harness::DEADLINE;
@@ -256,10 +256,7 @@ async fn waiting_statements_name_their_lock_and_sampling_continues() {
         servers
             .lab
             .session
-            .submit(
-                command.parse().unwrap(),
-                replab_model::cluster::command::CommandOrigin::User,
-            )
+            .submit(command.parse().unwrap(), replab_cluster::command::CommandOrigin::User)
             .unwrap();
         servers
             .lab

@@ -5,8 +5,8 @@ use std::time::Duration;
 use bollard::container::LogOutput;
 use bollard::exec::{CreateExecOptions, StartExecResults};
 use futures_util::StreamExt as _;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::WriterPlan;
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, NoTls};
 use tokio_util::sync::CancellationToken;
@@ -68,9 +68,9 @@ impl Servers {
     /// Runs a command, and returns the journal since then, or its error. The harness would take a refusal at admission
     /// for a success.
     pub async fn run(&mut self, command: &str) -> Result<String, String> {
-        let is_healthy = |m: replab_model::LabModel| m.shared.subscription_status.iter().all(|s| s.state.is_healthy());
+        let is_healthy = |m: replab_lab::LabModel| m.shared.subscription_status.iter().all(|s| s.state.is_healthy());
         self.lab.until_true("both subscriptions", is_healthy).await;
-        let id = replab_model::OpId(self.lab.model().shared.next_op);
+        let id = replab_data::OpId(self.lab.model().shared.next_op);
         let since = self.lab.model().shared.now;
         self.lab.try_command(command).await?;
         let shared = self.lab.model().shared;

@@ -4,23 +4,24 @@ use std::cell::RefCell;
 use std::collections::HashSet;
 use std::time::Duration;
 
+use replab_cluster::command::CommandOrigin;
+use replab_cluster::journal::{EntryKind, JournalEntry};
+use replab_cluster::replication::status::LinkStatus;
+use replab_cluster::symptom;
+use replab_data::Stamp;
+use replab_data::nodes::sample::Role;
+use replab_data::nodes::topology::Topology;
+use replab_data::terms::SyncState;
+use replab_data::work::write_ids::{WriteIds, ids_union};
+use replab_data::work::writer::{Rate, WriterPlan};
+use replab_lab::LabModel;
+use replab_lesson::condition::Condition;
+
+use super::faults::{Entry, HEAL, Indication, Injection, MatrixFault, Mode, Symptom};
 use crate::runner::Tier;
 use crate::support::engine_proxy::EngineProxy;
 use crate::support::env::Backend;
 use crate::support::harness::Harness;
-use replab_model::cluster::command::{CommandOrigin, Rate};
-use replab_model::cluster::journal::{EntryKind, JournalEntry};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::sample::Role;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::cluster::symptom;
-use replab_model::cluster::work::ledger::{WriteIds, ids_union};
-use replab_model::lessons::condition::Condition;
-use replab_model::vocabulary::terms::SyncState;
-use replab_model::{LabModel, Stamp};
-
-use super::faults::{Entry, HEAL, Indication, Injection, MatrixFault, Mode, Symptom};
 
 const CLIENTS: u32 = 4;
 /// Where commits continue, more than this many are acknowledged before recovery begins.
@@ -477,7 +478,7 @@ fn id(line: &str) -> (u32, u64) {
 }
 
 fn flat(ids: &WriteIds) -> Vec<(u32, u64)> {
-    let one = |(client, set): (&u32, &replab_model::vocabulary::ranges::Ranges)| {
+    let one = |(client, set): (&u32, &replab_data::ranges::Ranges)| {
         let client = *client;
         set.as_slice()
             .iter()
@@ -492,7 +493,7 @@ async fn all_stream(harness: &mut Harness, counts: bool) {
     let streams = move |m: LabModel| {
         let primary = m.primary.clone();
         let standbys = m.replication_status();
-        let one = |r: &replab_model::cluster::replication::status::StandbyStatus| {
+        let one = |r: &replab_cluster::replication::status::StandbyStatus| {
             r.upstream == primary
                 && r.link == LinkStatus::Connected("streaming".into())
                 && (!counts || r.sync_state != Some(SyncState::Async))

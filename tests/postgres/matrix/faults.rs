@@ -1,8 +1,10 @@
 //! The fault matrix: how each fault is injected and healed, the commit modes, and what a client must observe in each
 //! pair.
 
-use replab_model::cluster::journal::{EntryKind, JournalEntry, Tone};
-use replab_model::cluster::symptom;
+use Symptom::{Continues, Ends, Pauses, Reconnects, Waits};
+use replab_cluster::journal::{EntryKind, JournalEntry};
+use replab_cluster::symptom;
+use replab_data::tone::Tone;
 
 use crate::support::harness::name;
 use crate::support::journal::result_of;
@@ -166,8 +168,6 @@ impl MatrixFault {
         self.symptoms.get(index).copied().unwrap_or(self.symptoms[0])
     }
 }
-
-use Symptom::{Continues, Ends, Pauses, Reconnects, Waits};
 
 const FAILOVER: &[&str] = &["failover", "rejoin p"];
 /// p answers still, but for its links.

@@ -7,10 +7,9 @@ use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
 use ratatui::buffer::Cell;
-use replab_model::LabModel;
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::{Rate, WriterPlan};
+use replab_lab::LabModel;
 use replab_ui::{ColourMode, Panel, Shade, View};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::Deserialize;

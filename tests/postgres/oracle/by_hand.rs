@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;
-use replab_model::cluster::work::verdict::Verdict;
+use replab_cluster::work::verdict::Verdict;
 
 use super::play::capture;
 use crate::support::harness::{Harness, name};

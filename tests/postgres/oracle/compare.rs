@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::diagnosis::situation::Situation;
+use replab_control::diagnosis::situation::Situation;
 
 use super::screen::{NodeClaims, Screen, SessionClaims, WaitClaims};
 use super::servers::{Sender, ServerSnapshot, Snapshots};

@@ -5,11 +5,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use replab_model::NodeName;
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::diagnosis::situation::Situation;
+use replab_control::diagnosis::situation::Situation;
+use replab_data::NodeName;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::{Rate, WriterPlan};
 
 use super::play::{Capture, capture};
 use super::screen::{BACKEND_QUERY, Screen, SlotClaims, WaitClaims};

@@ -3,9 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
+use replab_data::nodes::topology::Topology;
+use replab_data::work::writer::{Rate, WriterPlan};
 use serde::Deserialize;
 
 use super::compare::Finding;
@@ -144,9 +143,9 @@ impl Mesh {
 
     /// Runs a comparison and queries every server.
     async fn capture(&mut self, done: LastAction) -> MeshCapture {
-        let well = |m: replab_model::LabModel| m.shared.subscription_status.iter().all(|flow| flow.state.is_healthy());
+        let well = |m: replab_lab::LabModel| m.shared.subscription_status.iter().all(|flow| flow.state.is_healthy());
         self.harness.until_true("both to get each other's writes", well).await;
-        let word = |m: replab_model::LabModel| {
+        let word = |m: replab_lab::LabModel| {
             m.shared
                 .copies
                 .as_ref()
@@ -164,7 +163,7 @@ impl Mesh {
         // The servers are read after the lab: their conflict counters may grow in between.
         let model = self.harness.model();
         let copies = &model.shared.copies.as_ref().expect("a comparison").1;
-        let flow = |flow: &replab_model::cluster::primaries::subscriptions::SubscriptionStatus| {
+        let flow = |flow: &replab_cluster::primaries::subscriptions::SubscriptionStatus| {
             (
                 flow.name(),
                 (

@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use rand_core::{Rng as _, SeedableRng as _};
 use rand_xorshift::XorShiftRng;
 use replab_chaos::{Chaos, NodeRoles, repair};
-use replab_model::cluster::command::{
-    Command, CommandOrigin, HandoverCommand, NodeCommand, PowerAction, RuleCommand, WorkloadCommand,
-};
-use replab_model::cluster::replication::sync_rule::SyncRule;
-use replab_model::commands::admit::check_admission;
-use replab_model::{LabModel, Stamp};
+use replab_cluster::command::{Command, CommandOrigin, HandoverCommand, NodeCommand, RuleCommand, WorkloadCommand};
+use replab_control::commands::admit::check_admission;
+use replab_data::Stamp;
+use replab_data::action::PowerAction;
+use replab_data::sync_rule::SyncRule;
+use replab_lab::LabModel;
 
 use super::applications::{self, Application};
 use super::compare::{self, Finding};

@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use replab_model::LabModel;
-use replab_model::cluster::command::{CommandOrigin, Rate};
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::work::readers::ReadStats;
-use replab_model::vocabulary::terms::CommitLevel;
+use replab_cluster::command::CommandOrigin;
+use replab_data::nodes::topology::Topology;
+use replab_data::terms::CommitLevel;
+use replab_data::work::reads::ReadStats;
+use replab_data::work::writer::{Rate, WriterPlan};
+use replab_lab::LabModel;
 use serde::Deserialize;
 
 use super::compare::Finding;

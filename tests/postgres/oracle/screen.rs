@@ -1,12 +1,14 @@
 //! What the screen says, as values: taken from the same derivations that panels, badges and conditions show. Evaluates
 //! nothing.
 
-use replab_model::cluster::network::links::LinkFaultKind;
-use replab_model::cluster::nodes::sample::WaitingCommit;
-use replab_model::cluster::replication::wal_extent::WalExtent;
-use replab_model::diagnosis::situation::Situation;
-use replab_model::lessons::condition::{QUANTITIES, QuantityValue};
-use replab_model::{Fault, LabModel, Node, NodeName};
+use replab_cluster::replication::wal_extent::WalExtent;
+use replab_cluster::{Fault, Node};
+use replab_control::diagnosis::situation::Situation;
+use replab_data::NodeName;
+use replab_data::network::links::LinkFaultKind;
+use replab_data::nodes::sample::WaitingCommit;
+use replab_lab::LabModel;
+use replab_lesson::condition::{QUANTITIES, QuantityValue};
 
 /// Everything that is shown at one moment.
 #[derive(Clone, Debug)]
@@ -169,7 +171,7 @@ fn waits(model: LabModel, server: &str) -> Vec<WaitClaims> {
     model.commits_awaiting_standby().iter().filter_map(reported).collect()
 }
 
-fn session(name: &NodeName, session: &replab_model::cluster::nodes::sql_sessions::SqlSessionStatus) -> SessionClaims {
+fn session(name: &NodeName, session: &replab_cluster::nodes::sql_sessions::SqlSessionStatus) -> SessionClaims {
     let value = |at: usize| session.result.as_ref().and_then(|r| r.rows.first()?.get(at)?.clone());
     SessionClaims {
         name: name.to_string(),

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use replab_chaos::patroni::generate_scenario_draft;
-use replab_model::cluster::journal::EntryKind;
-use replab_model::lessons::script::Script;
+use replab_cluster::journal::EntryKind;
+use replab_lesson::script::Script;
 use replab_report::Report;
 use replab_ui::Panel;
 

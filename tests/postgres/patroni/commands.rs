@@ -1,8 +1,8 @@
 //! The lab's commands under Patroni, and who may use Patroni's API and etcd.
 
-use replab_model::cluster::command::Command;
-use replab_model::cluster::patroni::{Service, ServiceState};
-use replab_model::commands::by_hand::by_hand;
+use replab_cluster::command::Command;
+use replab_control::commands::by_hand::by_hand;
+use replab_data::patroni::{Service, ServiceState};
 
 use super::{assert_holds, count_lost_soundly, run_all, shell, until, until_writes};
 use crate::support::harness::{Harness, name};

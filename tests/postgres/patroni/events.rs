@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
-use replab_model::LabModel;
-use replab_model::cluster::failover::detector::FailoverCause;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::cluster::work::verdict::Verdict;
+use replab_cluster::failover::detector::FailoverCause;
+use replab_cluster::journal::EntryKind;
+use replab_cluster::work::verdict::Verdict;
+use replab_data::tone::Tone;
+use replab_lab::LabModel;
 
 use super::{
     assert_holds, assert_holds_for, count_lost, count_lost_soundly, holds, run, run_all, shell, until, until_cause,
@@ -256,7 +257,7 @@ async fn standbys_that_lag_too_much_are_not_promoted(lab: &mut Harness) {
 /// Switches `synchronous_mode` on, and returns the standby that Patroni has chosen and the other one.
 async fn choose_synchronous_standby(lab: &mut Harness) -> [&'static str; 2] {
     lab.command("sync first 1 (s1, s2)").await;
-    let is_recorded = |model: replab_model::LabModel| model.patroni.as_ref()?.keys.sync_standbys.first().cloned();
+    let is_recorded = |model: replab_lab::LabModel| model.patroni.as_ref()?.keys.sync_standbys.first().cloned();
     match lab.until("a synchronous standby in etcd", is_recorded).await.as_str() {
         "s1" => ["s1", "s2"],
         _ => ["s2", "s1"],

@@ -2,10 +2,11 @@
 
 use std::time::Instant;
 
-use replab_model::LabModel;
-use replab_model::cluster::command::Command;
-use replab_model::cluster::journal::{EntryKind, Tone};
-use replab_model::diagnosis::explanation::Diagnosis;
+use replab_cluster::command::Command;
+use replab_cluster::journal::EntryKind;
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_data::tone::Tone;
+use replab_lab::LabModel;
 
 use super::{
     assert_holds, assert_holds_for, count_lost_soundly, run_all, set_tag, shell, until, until_cause, until_failed_over,
@@ -43,7 +44,7 @@ on_both_versions! {
 
 /// Waits for a problem of this node whose explanation has these words.
 async fn until_explained(lab: &mut Harness, node: &str, words: &str) -> Diagnosis {
-    let find = |lab: &replab_model::Lab| {
+    let find = |lab: &replab_lab::Lab| {
         let status = lab
             .status()
             .nodes

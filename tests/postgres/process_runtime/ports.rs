@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use replab_model::cluster::nodes::sample::NodeState;
+use replab_data::nodes::sample::NodeState;
 use replab_runtime::process::Programs;
 use replab_runtime::{NodeFile, NodePath, Nodes as _, Power as _, Provision as _, RuntimeEvent, owner};
 use tokio::time::sleep;

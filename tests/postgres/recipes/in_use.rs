@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-use replab_model::vocabulary::text::shell_quote;
+use replab_data::text::shell_quote;
 use replab_scenario::recipes::{Recipe, SHIPPED_RECIPES};
 use serde::Deserialize;
 

@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use replab_model::vocabulary::text::shell_quote;
+use replab_data::text::shell_quote;
 
 use crate::after_check::Servers;
 

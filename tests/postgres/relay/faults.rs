@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use replab_model::cluster::network::links::DirectionFaults;
+use replab_data::network::links::DirectionFaults;
 use replab_relay::RelayFaults;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};

@@ -1,10 +1,11 @@
 //! The tasks of the first stage. The lessons' own tests play two right solutions of each; these are wrong ones, ways
 //! around the goal, and then one more that is right.
 
-use replab_model::LabModel;
-use replab_model::cluster::messages::{Msg, Playback};
-use replab_model::lessons::script::FailureKind::{ClaimUnmet, CommitUnprotected};
-use replab_model::lessons::script::{Script, Step};
+use replab_data::experiment::FailureKind::{ClaimUnmet, CommitUnprotected};
+use replab_lab::LabModel;
+use replab_lab::messages::Msg;
+use replab_lesson::playback::Playback;
+use replab_lesson::script::{Script, Step};
 
 use super::Verdict::{Accepted, Explained, Forbidden, Refused};
 use super::{Attempt, UNTIL_REPLAYED, attempt, attempt_in_docker, open_task};

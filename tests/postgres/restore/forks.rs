@@ -1,9 +1,9 @@
 //! Restores after failovers that have lost writes. A plain restore must have the primary's rows, and the command that the
 //! lab names for a target on an abandoned branch must reach it.
 
-use replab_model::LabModel;
-use replab_model::cluster::cause_name::CauseName;
-use replab_model::cluster::command::Command;
+use replab_cluster::command::Command;
+use replab_data::log::cause_name::CauseName;
+use replab_lab::LabModel;
 
 use super::{Harness, ROWS, Rate, WriterPlan, start_archiving, write};
 

@@ -1,6 +1,6 @@
 //! Accidents from public bug reports; docs/learning/archive.md has their links.
 
-use replab_model::cluster::journal::Tone;
+use replab_data::tone::Tone;
 
 use super::{Harness, Rate, WriterPlan, assert_refused, counts, start_archiving, write};
 use crate::support::journal::{HasJournal as _, result_of};
@@ -62,7 +62,7 @@ async fn hole_of_a_failover_is_filled_from_the_new_primary(mut harness: Harness)
     assert_eq!(counts(&mut harness, "before_repair").await, [0, 0, 15]);
     for hole in harness.model().archive.store.holes() {
         for number in hole.first.number..hole.first.number + hole.count {
-            let segment = replab_model::cluster::archive::segment::Segment { number, ..hole.first };
+            let segment = replab_data::archive::segment::Segment { number, ..hole.first };
             harness
                 .command(&format!("shell s1 cp $PGDATA/pg_wal/{segment} $ARCHIVE"))
                 .await;

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fastrand::Rng;
-use replab_model::cluster::failover::transactions::{RowChanges, TransactionCount};
-use replab_model::cluster::messages::WriterPlan;
+use replab_data::failover::transactions::{RowChanges, TransactionCount};
+use replab_data::work::writer::WriterPlan;
 
 use super::{until_caught_up, until_counted};
 use crate::support::backends::DOCKER_LAB_SERVERS;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use replab_model::cluster::failover::lost_writes::CountedLoss;
+use replab_cluster::failover::lost_writes::CountedLoss;
 
 use super::repair::Goal;
 use super::{Walk, commands};
@@ -55,10 +55,10 @@ impl Walk {
             self.wait_until(WRITING_TIME, |_| false).await;
             self.play_any_of(methods).await;
             let changes = self.harness.model().primary_changes.len();
-            let has_primary = |lab: &replab_model::Lab| {
+            let has_primary = |lab: &replab_lab::Lab| {
                 let group = lab.first_group();
                 group.primary_changes.len() > changes
-                    || group.primary_node().is_some_and(replab_model::Node::accepts_writes)
+                    || group.primary_node().is_some_and(replab_cluster::Node::accepts_writes)
             };
             self.wait_until(CHANGE_TIMEOUT, has_primary).await;
             self.wait_until(WRITING_TIME, |_| false).await;

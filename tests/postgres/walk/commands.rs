@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::cluster::command::{Command, all_command_specs};
-use replab_model::vocabulary::rng::SeededRng;
-use replab_model::{Lab, LabModel};
+use replab_cluster::command::{Command, all_command_specs};
+use replab_data::rng::SeededRng;
+use replab_lab::{Lab, LabModel};
 
 /// Each command with its weight. `{p}` is the primary, `{s}` another node, `{a}` and `{b}` are any two nodes, `{g}` and
 /// `{h}` two groups, and `{q}` is the primary of `{h}`. A command that the lab refuses is drawn again.

@@ -1,9 +1,9 @@
 //! Compares the lab's rows across all primaries at the end of a walk.
 
-use replab_model::cluster::primaries::row_gaps::UndeliveredRows;
-use replab_model::cluster::symptom::Symptom;
-use replab_model::cluster::work::ledger::{count, ids_difference};
-use replab_model::{LabModel, NodeName};
+use replab_cluster::primaries::row_gaps::UndeliveredRows;
+use replab_cluster::symptom::Symptom;
+use replab_data::NodeName;
+use replab_data::work::write_ids::{count, ids_difference};
 
 use super::Walk;
 use super::repair::Goal;

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use replab_model::Lab;
-use replab_model::cluster::replication::sync_rule::SyncRule;
-use replab_model::cluster::replication::takeover::Takeover;
-use replab_model::cluster::work::commit_cost::SetupChange;
+use replab_cluster::replication::takeover::Takeover;
+use replab_cluster::work::commit_cost::SetupChange;
+use replab_data::sync_rule::SyncRule;
+use replab_lab::Lab;
 use replab_ui::View;
 use replab_ui::input::keys::{Key, KeyInput};
 

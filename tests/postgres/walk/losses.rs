@@ -7,12 +7,12 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use replab_model::LabModel;
-use replab_model::cluster::failover::lost_writes::CountedLoss;
-use replab_model::cluster::work::ledger::{WriteIds, count, ids_difference, ids_intersection, ids_union};
-use replab_model::cluster::work::loss_estimate::LossEstimate;
-use replab_model::cluster::work::loss_status::{ClientLoss, Loss};
-use replab_model::diagnosis::situation::Situation;
+use replab_cluster::failover::lost_writes::CountedLoss;
+use replab_cluster::work::loss_estimate::LossEstimate;
+use replab_cluster::work::loss_status::{ClientLoss, Loss};
+use replab_control::diagnosis::situation::Situation;
+use replab_data::work::write_ids::{WriteIds, count, ids_difference, ids_intersection, ids_union};
+use replab_lab::LabModel;
 
 use super::Walk;
 use super::outcome::{SELECT_WRITES, parse_writes};

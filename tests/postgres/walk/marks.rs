@@ -3,16 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use replab_model::Lab;
-use replab_model::cluster::command::Rate;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::replication::lag::LargestLag;
-use replab_model::cluster::work::commit_cost::Latency;
-use replab_model::cluster::work::marked_write::Visibility;
-use replab_model::diagnosis::clients::ClientsState;
-use replab_model::diagnosis::situation::Situation;
-use replab_model::vocabulary::terms::CommitLevel;
+use replab_cluster::replication::lag::LargestLag;
+use replab_cluster::work::commit_cost::Latency;
+use replab_cluster::work::marked_write::Visibility;
+use replab_control::diagnosis::clients::ClientsState;
+use replab_control::diagnosis::situation::Situation;
+use replab_data::nodes::topology::Topology;
+use replab_data::terms::CommitLevel;
+use replab_data::work::writer::{Rate, WriterPlan};
+use replab_lab::Lab;
 use replab_ui::panels::topology::StreamState;
 use serde::Deserialize;
 
@@ -334,7 +333,7 @@ async fn every_check_against_sql_catches_its_planted_bug() {
 
     let mut untested: Vec<&Claim> = CLAIMS.iter().collect();
     for (topology, commands) in labs {
-        let started = Harness::of_processes_on(replab_model::POSTGRES, topology, WriterPlan::default());
+        let started = Harness::of_processes_on(replab_data::POSTGRES, topology, WriterPlan::default());
         let Some(harness) = Box::pin(started).await else { return };
         let mut walk = Walk::begin(harness, 0).await;
         for command in commands.split("; ") {
@@ -358,7 +357,7 @@ async fn every_check_against_sql_catches_its_planted_bug() {
 
 /// Plays the commands with all checks, waits for each text on the screen, and checks again.
 async fn assert_shown_after(topology: Topology, commands: &[&str], texts: &[&str]) {
-    let started = Harness::of_processes_on(replab_model::POSTGRES, topology, WriterPlan::default());
+    let started = Harness::of_processes_on(replab_data::POSTGRES, topology, WriterPlan::default());
     let Some(harness) = Box::pin(started).await else { return };
     let mut walk = Walk::begin(harness, 0).await;
     for command in commands {

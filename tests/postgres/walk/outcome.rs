@@ -1,11 +1,11 @@
 //! Checks a repaired cluster. A difference or a loss passes only if the lab has announced it.
 
-use replab_model::LabModel;
-use replab_model::cluster::journal::{EntryKind, JournalEntry};
-use replab_model::cluster::symptom::Symptom;
-use replab_model::cluster::work::durability_guarantee::RULE_CHANGED;
-use replab_model::cluster::work::ledger::{WriteIds, count, ids_difference, ids_intersection, ids_union};
-use replab_model::cluster::work::verdict::Verdict;
+use replab_cluster::journal::{EntryKind, JournalEntry};
+use replab_cluster::symptom::Symptom;
+use replab_cluster::work::durability_guarantee::RULE_CHANGED;
+use replab_cluster::work::verdict::Verdict;
+use replab_data::work::write_ids::{WriteIds, count, ids_difference, ids_intersection, ids_union};
+use replab_lab::LabModel;
 
 use super::{Walk, archive_directory};
 use crate::after_check::{AFTER_CHECK_TIMEOUT, Difference, Expected, Rule};

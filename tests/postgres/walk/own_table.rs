@@ -7,12 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use replab_model::cluster::command::Command;
-use replab_model::cluster::failover::primary_change::PrimaryChange;
-use replab_model::cluster::nodes::topology::GroupName;
-use replab_model::cluster::work::verdict::Verification;
-use replab_model::diagnosis::situation::Situation;
-use replab_model::{Lab, LabModel, Node, OpId, Stamp};
+use replab_cluster::Node;
+use replab_cluster::command::Command;
+use replab_cluster::failover::primary_change::PrimaryChange;
+use replab_cluster::work::verdict::Verification;
+use replab_control::diagnosis::situation::Situation;
+use replab_data::nodes::topology::GroupName;
+use replab_data::{OpId, Stamp};
+use replab_lab::{Lab, LabModel};
 
 use super::{STEPS, Shape, Walk, commands, start_lab};
 use crate::support::harness::Harness;

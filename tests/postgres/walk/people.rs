@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use replab_model::cluster::command::Command;
+use replab_cluster::command::Command;
 use replab_ui::input::keys::{Intent, Key, KeyInput};
 
 use super::marks::WATCHED_QUERY;

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use replab_model::cluster::cause_name::CauseName;
-use replab_model::cluster::command::Command;
-use replab_model::cluster::log::known_errors::Remedy;
-use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::{Lab, LabModel};
+use replab_cluster::command::Command;
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_data::log::cause_name::CauseName;
+use replab_data::log::known_errors::Remedy;
+use replab_lab::{Lab, LabModel};
 
 use super::{PATIENCE, Walk};
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use replab::app::sandboxes::prepare_view;
-use replab_model::Lab;
-use replab_model::cluster::archive::ArchiveMode;
-use replab_model::cluster::command::Command;
-use replab_model::cluster::messages::WriterPlan;
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::patroni::PatroniPlan;
+use replab_cluster::command::Command;
+use replab_data::archive::ArchiveMode;
+use replab_data::nodes::topology::Topology;
+use replab_data::patroni::PatroniPlan;
+use replab_data::work::writer::WriterPlan;
+use replab_lab::Lab;
 use replab_ui::suggestions::Suggestion;
 use serde::Deserialize;
 
@@ -165,7 +165,7 @@ async fn suggestions_are_true_in_their_own_order() {
     let read_replicas = (Topology::primary_with_standbys(2), true);
     let sandboxes = topologies.into_iter().map(|topology| (topology, false));
     for (topology, has_readers) in sandboxes.chain([read_replicas]) {
-        let started = Harness::of_processes_on(replab_model::POSTGRES, topology, WriterPlan::default());
+        let started = Harness::of_processes_on(replab_data::POSTGRES, topology, WriterPlan::default());
         let Some(harness) = Box::pin(started).await else {
             return;
         };
@@ -184,7 +184,7 @@ async fn suggestions_are_true_in_their_own_order() {
 #[lab_test(extended, multi_thread)]
 async fn counting_is_not_suggested_after_the_new_primary_has_died() {
     let topology = Topology::primary_with_standbys(2);
-    let Some(harness) = Harness::of_processes_on(replab_model::POSTGRES, topology, WriterPlan::default()).await else {
+    let Some(harness) = Harness::of_processes_on(replab_data::POSTGRES, topology, WriterPlan::default()).await else {
         return;
     };
     let mut walk = Walk::begin(harness, 0).await;

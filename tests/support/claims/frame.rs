@@ -1,19 +1,21 @@
 //! The values that a frame is drawn from, and the measurements behind them.
 
-use replab_model::cluster::incident::lanes::{LaneOwner, LaneState};
-use replab_model::cluster::nodes::watch::comparison::{Comparison, Presence};
-use replab_model::cluster::primaries::subscriptions::SubscriptionStatus;
-use replab_model::cluster::replication::lag::LargestLag;
-use replab_model::cluster::replication::waiting_commits::BlockedCommit;
-use replab_model::cluster::symptom::Symptom;
-use replab_model::cluster::work::commit_cost::Latency;
-use replab_model::cluster::work::marked_write::Visibility;
-use replab_model::cluster::work::stale_share::StaleShare;
-use replab_model::diagnosis::clients::ClientsState;
-use replab_model::diagnosis::findings::Subject;
-use replab_model::diagnosis::situation::Situation;
-use replab_model::vocabulary::terms::{CommitLevel, SyncState};
-use replab_model::{Lab, LabModel, Node, NodeName, Stamp};
+use replab_cluster::Node;
+use replab_cluster::incident::lanes::{LaneOwner, LaneState};
+use replab_cluster::nodes::watch::comparison::{Comparison, Presence};
+use replab_cluster::primaries::subscriptions::SubscriptionStatus;
+use replab_cluster::replication::lag::LargestLag;
+use replab_cluster::replication::waiting_commits::BlockedCommit;
+use replab_cluster::symptom::Symptom;
+use replab_cluster::work::commit_cost::Latency;
+use replab_cluster::work::marked_write::Visibility;
+use replab_cluster::work::stale_share::StaleShare;
+use replab_control::diagnosis::clients::ClientsState;
+use replab_control::diagnosis::findings::Subject;
+use replab_control::diagnosis::situation::Situation;
+use replab_data::terms::{CommitLevel, SyncState};
+use replab_data::{NodeName, Stamp};
+use replab_lab::{Lab, LabModel};
 use replab_ui::panels::topology::ServerMarks;
 
 #[derive(Clone, Debug)]

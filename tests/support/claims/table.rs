@@ -1,14 +1,14 @@
 //! The claims that a frame alone can contradict.
 
-use replab_model::cluster::incident::lanes::LaneState;
-use replab_model::cluster::replication::lag::LargestLag;
-use replab_model::cluster::work::commit_cost::Latency;
-use replab_model::cluster::work::loss_status::Loss;
-use replab_model::cluster::work::marked_write::Visibility;
-use replab_model::cluster::work::stale_share::StaleShare;
-use replab_model::diagnosis::clients::ClientsState;
-use replab_model::diagnosis::situation::{Severity, Situation};
-use replab_model::vocabulary::terms::CommitLevel;
+use replab_cluster::incident::lanes::LaneState;
+use replab_cluster::replication::lag::LargestLag;
+use replab_cluster::work::commit_cost::Latency;
+use replab_cluster::work::loss_status::Loss;
+use replab_cluster::work::marked_write::Visibility;
+use replab_cluster::work::stale_share::StaleShare;
+use replab_control::diagnosis::clients::ClientsState;
+use replab_control::diagnosis::situation::{Severity, Situation};
+use replab_data::terms::CommitLevel;
 use replab_ui::panels::topology::{BarNote, StreamState};
 
 use super::Claim;

@@ -2,10 +2,10 @@
 
 #![allow(clippy::wildcard_imports, reason = "what the models are made of")]
 
-use replab_model::cluster::failover::lost_writes::CountedLoss;
-use replab_model::cluster::failover::primary_change::{ChangeKind, PrimaryChange};
-use replab_model::cluster::failover::transactions::TransactionCount;
-use replab_model::cluster::journal::EntryKind;
+use replab_cluster::failover::lost_writes::CountedLoss;
+use replab_cluster::failover::primary_change::{ChangeKind, PrimaryChange};
+use replab_cluster::journal::EntryKind;
+use replab_data::failover::transactions::TransactionCount;
 
 use super::*;
 
@@ -101,7 +101,7 @@ fn after_a_kill(mut model: Lab, s1: u64, s2: u64) -> Lab {
         let timeline = sample.timeline;
         // The previous sample had the same position: no more WAL is arriving.
         let node = node(&mut model, name);
-        node.previous_position = node.sampled_at.map(|at| replab_model::SampledPosition {
+        node.previous_position = node.sampled_at.map(|at| replab_cluster::SampledPosition {
             sampled_at: Stamp(at.0 - 250_000),
             timeline,
             wal: Lsn(wal),

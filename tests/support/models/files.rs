@@ -75,7 +75,7 @@ pub fn with_files(mut model: Lab) -> Lab {
 
     s1.files = Some((
         at(190.0),
-        replab_model::cluster::nodes::sql_result::SqlResult {
+        replab_data::nodes::sql_result::SqlResult {
             rows,
             ..Default::default()
         },

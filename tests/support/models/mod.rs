@@ -2,26 +2,28 @@
 
 #![allow(dead_code, reason = "each test program uses another part")]
 
-use replab_model::cluster::command::{CommandOrigin, Rate};
-use replab_model::cluster::failover::detector::{AutoFailover, FailoverCause, Probe};
-use replab_model::cluster::failover::handover::{Handover, HandoverKind, Timeline};
-use replab_model::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
-use replab_model::cluster::messages::{InFlight, WriterPlan, WriterPulse};
-use replab_model::cluster::network::links::{
-    DirectionTraffic, LinkDelay, LinkEnd, LinkFaultKind, LinkSelector, Traffic,
-};
-use replab_model::cluster::nodes::sample::{
+use replab_cluster::command::CommandOrigin;
+use replab_cluster::failover::detector::{AutoFailover, FailoverCause};
+use replab_cluster::failover::handover::{Handover, HandoverKind, Timeline};
+use replab_cluster::journal::{Actor, EntryKind, JournalEntry};
+use replab_cluster::work::history::{ChartHistory, ChartPoint, StandbyLag};
+use replab_cluster::work::ledger::Ledger;
+use replab_cluster::work::verdict::{NodeTally, SplitBrainSide, Verification};
+use replab_cluster::{Group, LabStage, LogEntry, Node, Op};
+use replab_data::failover::Probe;
+use replab_data::network::links::{DirectionTraffic, LinkDelay, LinkEnd, LinkFaultKind, LinkSelector, Traffic};
+use replab_data::nodes::sample::{
     LogLine, NodeSettings, NodeState, ReceiverRow, Role, Sample, SenderRow, SlotRow, WaitingCommit,
 };
-use replab_model::cluster::nodes::topology::Topology;
-use replab_model::cluster::replication::sync_rule::SyncRule;
-use replab_model::cluster::work::history::{ChartHistory, ChartPoint, StandbyLag};
-use replab_model::cluster::work::ledger::{Ack, IdRange, Ledger, WriteIds};
-use replab_model::cluster::work::verdict::{NodeTally, SplitBrainSide, Verification};
-use replab_model::lessons::script::{QuizQuestion, Script, Step, StepKind, StepProgress, StepResult};
-use replab_model::vocabulary::ids::OpId;
-use replab_model::vocabulary::terms::SyncState;
-use replab_model::{ExactStep, Group, Lab, LabStage, LogEntry, Lsn, Node, NodeName, Op, Stamp};
+use replab_data::nodes::topology::Topology;
+use replab_data::sync_rule::SyncRule;
+use replab_data::terms::SyncState;
+use replab_data::tone::Tone;
+use replab_data::work::write_ids::{Ack, IdRange, WriteIds};
+use replab_data::work::writer::{InFlight, Rate, WriterPlan, WriterPulse};
+use replab_data::{ExactStep, Lsn, NodeName, OpId, Stamp};
+use replab_lab::Lab;
+use replab_lesson::script::{QuizQuestion, Script, Step, StepKind, StepProgress, StepResult};
 
 mod failures;
 mod files;
@@ -467,7 +469,7 @@ pub fn busy() -> Lab {
     model
 }
 
-fn op(command: Option<replab_model::cluster::command::Command>, origin: CommandOrigin, since: f64) -> Op {
+fn op(command: Option<replab_cluster::command::Command>, origin: CommandOrigin, since: f64) -> Op {
     Op {
         command,
         origin,

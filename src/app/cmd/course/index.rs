@@ -1,7 +1,7 @@
 //! The first page of a course: the core path, and the lessons by part.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use replab_model::vocabulary::text::{capitalize, shell_quote_if_needed};
+use replab_data::text::{capitalize, shell_quote_if_needed};
 use replab_report::markup::{Markup, text_direction};
 use replab_scenario::Scenario;
 use replab_scenario::course::{Course, CourseLesson};

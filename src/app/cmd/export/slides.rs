@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use color_eyre::eyre::{Result, WrapErr, bail, eyre};
 use ratatui::buffer::Buffer;
-use replab_model::Lab;
+use replab_lab::Lab;
 use replab_recording::RecordingPlayer;
 use replab_ui::view::Medium;
 use replab_ui::{Panel, Shade};

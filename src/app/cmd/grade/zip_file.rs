@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use replab_model::lock_ignoring_poison;
+use replab_data::lock_ignoring_poison;
 use replab_scenario::regular_file;
 use zip::ZipArchive;
 

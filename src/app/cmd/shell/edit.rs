@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use color_eyre::eyre::{Result, WrapErr as _, bail};
-use replab_model::{NodeName, escape_control_chars};
+use replab_data::{NodeName, escape_control_chars};
 use replab_runtime::install::find_in_path;
 use replab_runtime::{ShellInput, ShellOutput};
 use tokio::process::Command;

@@ -3,11 +3,11 @@
 use std::ops::RangeInclusive;
 
 use futures_util::future::try_join;
-use replab_model::cluster::nodes::inspection::Wait;
-use replab_model::cluster::nodes::sample::{Role, Sample};
-use replab_model::cluster::work::ledger::{self, WriteIds};
-use replab_model::cluster::work::node_rows::NodeReading;
-use replab_model::{Lsn, NodeName};
+use replab_data::nodes::inspection::Wait;
+use replab_data::nodes::sample::{Role, Sample};
+use replab_data::work::node_rows::NodeReading;
+use replab_data::work::write_ids::{WriteIds, ids_difference};
+use replab_data::{Lsn, NodeName};
 use replab_pg::conf;
 use replab_pg::control::Control;
 use replab_runtime::NodeFile;
@@ -158,7 +158,7 @@ impl RejoinRun<'_> {
                     ..
                 },
             ) if system_identifier == source_identifier => {
-                let mut diverged_rows = ledger::ids_difference(&node_rows, &source_rows);
+                let mut diverged_rows = ids_difference(&node_rows, &source_rows);
                 diverged_rows.retain(|client, _| clients.contains(client));
                 Ok(Ok(diverged_rows))
             }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use replab_model::cluster::command::RejoinMethod;
-use replab_model::cluster::failover::lineage::{Divergence, RejoinedBy};
-use replab_model::cluster::nodes::sample::Sample;
-use replab_model::cluster::work::ledger;
-use replab_model::vocabulary::terms::Stream;
-use replab_model::{Lsn, NodeName};
+use replab_data::action::RejoinMethod;
+use replab_data::failover::histories::{Divergence, RejoinedBy};
+use replab_data::nodes::sample::Sample;
+use replab_data::terms::Stream;
+use replab_data::work::write_ids::count;
+use replab_data::{Lsn, NodeName};
 use replab_pg::control::Control;
 use replab_pg::{conf, programs, sql};
 use replab_runtime::{NodeFile, NodeJob, NodePath};
@@ -85,7 +85,7 @@ impl RejoinRun<'_> {
                 match self.rewind_and_follow(rejoined_by).await {
                     Ok(()) => return Ok((rejoined_by, None)),
                     Err(why) if method == Some(RejoinMethod::Rewind) => {
-                        let rows = ledger::count(&found.diverged_rows);
+                        let rows = count(&found.diverged_rows);
                         return Err(self.stays_down_error(&format!("{rows} rows existed only there; {why}")));
                     }
                     Err(why) if diverged => (Some(why.to_string()), RemainingData::Changed),

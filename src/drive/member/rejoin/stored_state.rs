@@ -1,7 +1,7 @@
 //! What a node's files say before it rejoins: its own settings, and whether its data is complete.
 
 use futures_util::future::try_join3;
-use replab_model::NodeName;
+use replab_data::NodeName;
 use replab_pg::conf::{self, Setting};
 use replab_runtime::{NodeFile, NodePath};
 

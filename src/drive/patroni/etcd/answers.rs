@@ -3,9 +3,9 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use replab_model::NodeName;
-use replab_model::cluster::patroni::{DynamicConfig, PublishedAddress, SCOPE, SynchronousMode};
-use replab_model::vocabulary::text::{clip_chars, escape_control_chars};
+use replab_data::patroni::{DynamicConfig, PublishedAddress, SCOPE, SynchronousMode};
+use replab_data::text::clip_chars;
+use replab_data::{NodeName, escape_control_chars};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};

@@ -1,6 +1,6 @@
 //! The third pass of a comparison: reads the text of the first rows that differ, for the user to see.
 
-use replab_model::cluster::primaries::shared_rows::OtherRowDifference;
+use replab_data::primaries::shared_rows::OtherRowDifference;
 use replab_pg::sql::rows::TextRows;
 
 use super::{Comparison, TableDiff};

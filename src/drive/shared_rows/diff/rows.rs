@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use replab_model::cluster::primaries::shared_rows::DiffResult;
+use replab_data::primaries::shared_rows::DiffResult;
 use replab_pg::sql::rows::TextRows;
 use tokio::time::Instant;
 

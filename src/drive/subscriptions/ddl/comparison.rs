@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use replab_model::NodeName;
-use replab_model::cluster::primaries::schema_change::SchemaChange;
-use replab_model::cluster::primaries::subscriptions::ResolvedSubscription;
+use replab_data::NodeName;
+use replab_data::primaries::ResolvedSubscription;
+use replab_data::primaries::schema_change::SchemaChange;
 use replab_pg::sql::ddl::{Checksums, Definition, Definitions};
 use replab_pg::sql::tables::{Column, Table, Tables};
 

@@ -2,11 +2,12 @@
 
 use std::fmt;
 
-use replab_model::NodeName;
-use replab_model::cluster::command::{Rate, RejoinMethod};
-use replab_model::cluster::failover::detector::AutoFailover;
-use replab_model::cluster::network::links::{LinkFaultKind, LinkSelector};
-use replab_model::cluster::replication::sync_rule::SyncRule;
+use replab_cluster::failover::detector::AutoFailover;
+use replab_data::NodeName;
+use replab_data::action::RejoinMethod;
+use replab_data::network::links::{LinkFaultKind, LinkSelector};
+use replab_data::sync_rule::SyncRule;
+use replab_data::work::writer::Rate;
 use serde::Deserialize;
 
 #[derive(Deserialize)]

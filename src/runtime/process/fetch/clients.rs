@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use replab_model::POSTGRES;
+use replab_data::POSTGRES;
 use replab_pg::versions::{FETCHABLE, VersionRequirement};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::time::timeout;
 
-use super::apt::next_release;
-use super::{OPERATION, apt};
+use super::OPERATION;
+use super::apt::{self, next_release};
 use crate::process::{ProcessErrorContext, Programs, directories, run_blocking, runtime_error};
 use crate::{Result, install};
 

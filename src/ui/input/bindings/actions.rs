@@ -1,14 +1,17 @@
 //! The key handlers of the main screen, referenced from `bindings::TABLE`.
 
-use replab_model::cluster::command::{
-    Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, PowerAction, RuleCommand, WorkloadCommand,
+use replab_cluster::LabStage;
+use replab_cluster::command::{
+    Command, HandoverCommand, LinkCommand, MemberCommand, NodeCommand, RuleCommand, WorkloadCommand,
 };
-use replab_model::cluster::journal::Tone;
-use replab_model::cluster::messages::Playback;
-use replab_model::cluster::network::links::{LinkEnd, LinkFaultKind, LinkSelector};
-use replab_model::cluster::nodes::sample::NodeState;
-use replab_model::lessons::script::{Script, Step, StepProgress};
-use replab_model::{Lab, LabModel, LabStage, NodeName};
+use replab_data::NodeName;
+use replab_data::action::PowerAction;
+use replab_data::network::links::{LinkEnd, LinkFaultKind, LinkSelector};
+use replab_data::nodes::sample::NodeState;
+use replab_data::tone::Tone;
+use replab_lab::{Lab, LabModel};
+use replab_lesson::playback::Playback;
+use replab_lesson::script::{Script, Step, StepProgress};
 
 use crate::input::DOUBLE_PRESS_MS;
 use crate::input::keys::{Intent, Key, QuitMode};

@@ -3,10 +3,10 @@
 
 use std::borrow::Cow;
 
-use replab_model::cluster::command::Command;
-use replab_model::cluster::replication::sync_rule::SyncRule;
-use replab_model::commands::admit::check_admission;
-use replab_model::{Lab, LabModel};
+use replab_cluster::command::Command;
+use replab_control::commands::admit::check_admission;
+use replab_data::sync_rule::SyncRule;
+use replab_lab::{Lab, LabModel};
 
 use crate::input::bindings::actions::{running_lesson, why_next_step_is_blocked};
 use crate::input::keys::{Intent, Key};

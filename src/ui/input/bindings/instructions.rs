@@ -1,9 +1,11 @@
 //! Instructions for issuing a command: which node to select, which key to press, and what to type instead.
 
-use replab_model::cluster::command::{Command, LinkCommand, Sql};
-use replab_model::lessons::script::{Script, Step};
-use replab_model::vocabulary::sql::{as_typed_in_psql, on_one_line};
-use replab_model::{LabModel, NodeName};
+use replab_cluster::command::{Command, LinkCommand};
+use replab_data::NodeName;
+use replab_data::action::Sql;
+use replab_data::sql::{as_typed_in_psql, on_one_line};
+use replab_lab::LabModel;
+use replab_lesson::script::{Script, Step};
 
 use crate::input::bindings::TABLE;
 use crate::input::bindings::binding::{KeyBinding, KeyCategory, KeyHandler};

@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
-use replab_model::LabModel;
-use replab_model::lessons::script::{Script, Step};
+use replab_lab::LabModel;
+use replab_lesson::script::{Script, Step};
 use replab_scenario::recipes::related_recipes;
 
 use crate::input::bindings::actions::why_next_step_is_blocked;

@@ -1,10 +1,11 @@
 //! The next steps in the sandbox: the keys for the commands that `why` advises, or a way to create lag. The key line
 //! offers them, and such a key acts on the step's node where it can do nothing with the selected one.
 
-use replab_model::cluster::command::{
-    Command, HandoverCommand, MemberCommand, NodeCommand, PatroniCommand, PowerAction,
-};
-use replab_model::{LabModel, Node, NodeName};
+use replab_cluster::Node;
+use replab_cluster::command::{Command, HandoverCommand, MemberCommand, NodeCommand, PatroniCommand};
+use replab_data::NodeName;
+use replab_data::action::PowerAction;
+use replab_lab::LabModel;
 
 use crate::input::keys::Key;
 

@@ -1,10 +1,11 @@
 //! The `S` key, which steps through the synchronous rules: off, `FIRST 1`, `FIRST 2` and `ANY 1`.
 
-use replab_model::cluster::command::{Command, RuleCommand};
-use replab_model::cluster::journal::EntryKind;
-use replab_model::cluster::patroni::{DynamicConfig, SynchronousMode};
-use replab_model::cluster::replication::sync_rule::SyncRule;
-use replab_model::{LabModel, Node};
+use replab_cluster::Node;
+use replab_cluster::command::{Command, RuleCommand};
+use replab_cluster::journal::EntryKind;
+use replab_data::patroni::{DynamicConfig, SynchronousMode};
+use replab_data::sync_rule::SyncRule;
+use replab_lab::LabModel;
 
 use crate::view::{KeyResult, View};
 

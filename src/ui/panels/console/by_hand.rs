@@ -2,13 +2,13 @@
 //! the lab has really sent.
 
 use ratatui::text::Line;
-use replab_model::cluster::command::Command;
-use replab_model::cluster::journal::{Actor, EntryKind};
-use replab_model::commands::by_hand::by_hand;
-use replab_model::commands::examples::example;
-use replab_model::commands::routing::group_named_by;
-use replab_model::vocabulary::text::joined;
-use replab_model::{Lab, LabModel};
+use replab_cluster::command::Command;
+use replab_cluster::journal::{Actor, EntryKind};
+use replab_control::commands::by_hand::by_hand;
+use replab_control::commands::examples::example;
+use replab_control::commands::routing::group_named_by;
+use replab_data::text::joined;
+use replab_lab::{Lab, LabModel};
 
 use crate::text::prose;
 use crate::view::View;

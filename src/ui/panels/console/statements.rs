@@ -6,11 +6,13 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::Lab;
-use replab_model::cluster::command::CommandOrigin;
-use replab_model::cluster::nodes::sql_result::SqlResult;
-use replab_model::cluster::nodes::statements::{LAB_DATABASE, Statement, StatementState};
-use replab_model::vocabulary::sql::on_one_line;
+use replab_cluster::command::CommandOrigin;
+use replab_cluster::nodes::statements::{Statement, StatementState};
+use replab_data::durations::format_micros;
+use replab_data::names::LAB_DATABASE;
+use replab_data::nodes::sql_result::SqlResult;
+use replab_data::sql::on_one_line;
+use replab_lab::Lab;
 
 use crate::panels::terminal::render::describe_wait;
 use crate::text::{metrics, prose};
@@ -90,7 +92,7 @@ fn statement_lines(statement: &Statement, lab: &Lab, width: usize, theme: &Theme
         (None, StatementState::Running) => Some(lab.shared.now.ms_since(statement.started_at) * 1_000),
         (None, _) => None,
     };
-    let duration = duration_us.map_or_default(|us| format!(" · {}", metrics::format_micros(us)));
+    let duration = duration_us.map_or_default(|us| format!(" · {}", format_micros(us)));
     lines.extend(prose::wrap_spans(
         &[outcome, Span::styled(duration, theme.info)],
         width,

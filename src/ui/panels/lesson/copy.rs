@@ -1,8 +1,8 @@
 //! Copies the commands that the lesson shows. They may be for different nodes, so each key press copies the next one.
 
-use replab_model::LabModel;
-use replab_model::cluster::command::{Command, ShellLine};
-use replab_model::lessons::script::Script;
+use replab_cluster::command::{Command, ShellLine};
+use replab_lab::LabModel;
+use replab_lesson::script::Script;
 
 use super::text::current_narration;
 use crate::input::keys::Intent;

@@ -1,6 +1,6 @@
 //! A drill's debrief: what the learner's repair has cost, beside the shortest safe one.
 
-use replab_model::lessons::script::{RepairCosts, ShortestRepair};
+use replab_lesson::script::{RepairCosts, ShortestRepair};
 
 /// The comparison as a table in markdown.
 pub(super) fn comparison(costs: &RepairCosts, shortest: ShortestRepair) -> String {

@@ -1,7 +1,7 @@
 //! The live goal of a task, or of a turn that is typed in a shell.
 
-use replab_model::LabModel;
-use replab_model::lessons::script::{Script, Step, StepProgress};
+use replab_lab::LabModel;
+use replab_lesson::script::{Script, Step, StepProgress};
 
 use crate::panels::lesson::repair_check;
 use crate::view::View;

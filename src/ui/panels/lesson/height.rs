@@ -1,6 +1,6 @@
 //! Estimates how tall a lesson's texts are. Rendering all of them for every frame would take too long.
 
-use replab_model::lessons::script::{Script, Step, StepKind};
+use replab_lesson::script::{Script, Step, StepKind};
 
 use super::MAX_TEXT_WIDTH;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::LabModel;
+use replab_lab::LabModel;
 
 use crate::panels::lesson::text;
 

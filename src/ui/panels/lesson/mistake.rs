@@ -2,8 +2,8 @@
 
 use ratatui::macros::span;
 use ratatui::text::Line;
-use replab_model::LabModel;
-use replab_model::lessons::script::{Mistake, MistakeKind, Script};
+use replab_lab::LabModel;
+use replab_lesson::script::{Mistake, MistakeKind, Script};
 
 use crate::panels::lesson::next::badged_lines;
 use crate::text::prose;

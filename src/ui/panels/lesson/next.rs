@@ -3,16 +3,18 @@
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::cluster::command::Command;
-use replab_model::lessons::script::{Script, StepKind, StepProgress};
-use replab_model::{LabModel, Stamp};
+use replab_cluster::command::Command;
+use replab_data::Stamp;
+use replab_data::durations::{format_duration_setting, format_elapsed};
+use replab_lab::LabModel;
+use replab_lesson::script::{Script, StepKind, StepProgress};
 
 use crate::class::presenter::PresenterStep;
 use crate::input::bindings::binding::KeyCategory;
 use crate::input::bindings::instructions::binding_by_label;
 use crate::panels::lesson::turn;
 use crate::panels::terminal::ExpectedKey;
-use crate::text::{metrics, prose};
+use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::{Medium, View};
 use crate::widgets::{self, spinner_frame};
@@ -122,7 +124,7 @@ fn progress_line(script: &Script, model: LabModel, width: usize, view: &View) ->
     }
 
     let can_pass = view.presenter_step(model) == Some(PresenterStep::Pass) && !view.is_typing();
-    let age = |since: &Stamp| metrics::format_elapsed(model.shared.now.ms_since(*since));
+    let age = |since: &Stamp| format_elapsed(model.shared.now.ms_since(*since));
     let text = match (script.current_step().map(|s| &s.kind), &script.progress) {
         (Some(StepKind::Ask(question)), StepProgress::Asking(_)) => {
             let has_hint_key = script.has_hints_left() && !view.is_typing();
@@ -155,14 +157,14 @@ fn progress_line(script: &Script, model: LabModel, width: usize, view: &View) ->
         }
         (Some(StepKind::Sql(query)), StepProgress::Running { since, .. }) => format!("{}  {}", query.sql, age(since)),
         (Some(StepKind::Wait { within_ms, .. }), StepProgress::Watching { since, .. }) => {
-            let limit = metrics::format_duration_setting(*within_ms);
+            let limit = format_duration_setting(*within_ms);
             format!("the lesson is waiting for the cluster  {} of {limit}", age(since))
         }
         (Some(StepKind::Expect { .. }), StepProgress::Watching { since, .. }) => {
             format!("the lab is checking the effect  {}", age(since))
         }
         (Some(StepKind::Pause(ms)), StepProgress::Watching { since, .. }) => {
-            let length = metrics::format_duration_setting(*ms);
+            let length = format_duration_setting(*ms);
             format!("the lesson lets the cluster run  {} of {length}", age(since))
         }
         _ if script.is_testing_repair() => "the test may freeze or restart servers for a moment".to_owned(),

@@ -1,10 +1,11 @@
 //! A text of the lesson with all that belongs to it, for a page in a browser.
 
-use replab_model::Lab;
-use replab_model::lessons::script::{QuizQuestion, StepKind};
+use replab_lab::Lab;
+use replab_lesson::script::{QuizQuestion, StepKind};
+
+use super::{sql_answers, text};
 
 pub use super::sql_answers::ExecutedSql;
-use super::{sql_answers, text};
 
 /// A text, and what stands below it.
 #[derive(Clone, Debug)]

@@ -2,8 +2,8 @@
 
 use ratatui::macros::span;
 use ratatui::text::Line;
-use replab_model::LabModel;
-use replab_model::lessons::script::Script;
+use replab_lab::LabModel;
+use replab_lesson::script::Script;
 
 use crate::panels::lesson::ERROR_LINES_MAX;
 use crate::panels::lesson::next::badged_lines;

@@ -1,7 +1,8 @@
 //! The test of a repair: its list while it runs, and afterwards why it has failed.
 
 use ratatui::style::Style;
-use replab_model::lessons::script::{Script, TestFailure};
+use replab_data::experiment::TestFailure;
+use replab_lesson::script::Script;
 
 use crate::view::View;
 

@@ -2,9 +2,10 @@
 
 use ratatui::macros::span;
 use ratatui::text::{Line, Span};
-use replab_model::cluster::nodes::sql_result::summarize_result;
-use replab_model::lessons::script::Script;
-use replab_model::{LabModel, NodeName};
+use replab_data::NodeName;
+use replab_data::nodes::sql_result::summarize_result;
+use replab_lab::LabModel;
+use replab_lesson::script::Script;
 
 use crate::panels::lesson::mentions::Mentions;
 use crate::text::prose::{self, collapse_whitespace};

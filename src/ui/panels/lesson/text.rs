@@ -1,8 +1,8 @@
 //! What the lesson says now, in markdown.
 
-use replab_model::LabModel;
-use replab_model::lessons::script::{QuizQuestion, Script, StepKind};
-use replab_model::vocabulary::sentences::{Sentences, Spoiler};
+use replab_data::sentences::{Sentences, Spoiler};
+use replab_lab::LabModel;
+use replab_lesson::script::{QuizQuestion, Script, StepKind};
 
 use crate::panels::lesson::debrief;
 

@@ -1,10 +1,11 @@
 //! "Your turn": PostgreSQL's own commands for a DBA's work, and the lab's keys for faults and for the clients.
 
 use ratatui::text::{Line, Span};
-use replab_model::cluster::command::{Command, ShellLine};
-use replab_model::commands::admit::check_admission;
-use replab_model::lessons::script::{Script, Step};
-use replab_model::{LabModel, NodeName};
+use replab_cluster::command::{Command, ShellLine};
+use replab_control::commands::admit::check_admission;
+use replab_data::NodeName;
+use replab_lab::LabModel;
+use replab_lesson::script::{Script, Step};
 
 use crate::input::bindings::instructions::{instructions_for, sql_for_psql, typed_in_psql};
 use crate::panels::lesson::next::badged_lines;

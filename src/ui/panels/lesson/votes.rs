@@ -2,8 +2,8 @@
 
 use ratatui::macros::span;
 use ratatui::text::Line;
-use replab_model::lessons::script::Script;
-use replab_model::vocabulary::text::count_with_noun;
+use replab_data::text::count_with_noun;
+use replab_lesson::script::Script;
 use replab_scenario::markdown::plain_text;
 
 use crate::class::Poll;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use replab_model::NodeName;
+use replab_data::NodeName;
 
 /// Lines that are kept after they have scrolled out of the pane.
 const SCROLLBACK_LINES: usize = 2_000;

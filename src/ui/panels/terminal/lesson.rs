@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use replab_model::cluster::command::Command;
-use replab_model::lessons::script::{Script, StepProgress};
-use replab_model::{LabModel, NodeName};
+use replab_cluster::command::Command;
+use replab_data::NodeName;
+use replab_lab::LabModel;
+use replab_lesson::script::{Script, StepProgress};
 
 use crate::panels::terminal::{Placement, Program, Terminal, TerminalRequest};
 use crate::screen::layout::terminals::COMFORTABLE;

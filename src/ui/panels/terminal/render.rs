@@ -6,9 +6,10 @@ use ratatui::macros::span;
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::Span;
 use ratatui::widgets::Widget;
-use replab_model::cluster::nodes::session_waits::SessionWait;
-use replab_model::lessons::script::Script;
-use replab_model::{Lab, LabModel, NodeName};
+use replab_cluster::nodes::session_waits::SessionWait;
+use replab_data::NodeName;
+use replab_lab::{Lab, LabModel};
+use replab_lesson::script::Script;
 use tui_term::widget::{Cursor, PseudoTerminal};
 
 use super::{ExpectedKey, NEXT_NODE_KEY, OTHER_TERMINAL_KEY, Program, RunState, Terminal, lesson};

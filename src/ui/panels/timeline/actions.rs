@@ -2,11 +2,11 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use replab_model::LabModel;
-use replab_model::cluster::command::Command;
-use replab_model::cluster::journal::{Actor, JournalEntry};
-use replab_model::cluster::replication::sync_rule::SyncRule;
-use replab_model::vocabulary::time_axis::TimeAxis;
+use replab_cluster::command::Command;
+use replab_cluster::journal::{Actor, JournalEntry};
+use replab_data::sync_rule::SyncRule;
+use replab_data::time_axis::TimeAxis;
+use replab_lab::LabModel;
 
 use crate::text::prose;
 use crate::theme::Theme;

@@ -2,11 +2,12 @@
 
 use std::ops::Range;
 
-use replab_model::cluster::incident::IncidentLog;
-use replab_model::cluster::incident::archive::ArchiveLanes;
-use replab_model::cluster::incident::diagram::{BracketKind, Diagram, LaneRow};
-use replab_model::cluster::incident::lanes::{Lane, LaneOwner, LaneState};
-use replab_model::{Lab, LabModel, Stamp};
+use replab_cluster::incident::IncidentLog;
+use replab_cluster::incident::archive::ArchiveLanes;
+use replab_cluster::incident::diagram::{BracketKind, Diagram, LaneRow};
+use replab_cluster::incident::lanes::{Lane, LaneOwner, LaneState};
+use replab_data::Stamp;
+use replab_lab::{Lab, LabModel};
 
 use super::{BRACKET_ROWS, is_rolling, merging};
 use crate::panels::lesson::mentions::Mentions;

@@ -2,10 +2,11 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use replab_model::LabModel;
-use replab_model::vocabulary::time_axis::TimeAxis;
+use replab_data::durations::format_micros;
+use replab_data::text::format_bytes;
+use replab_data::time_axis::TimeAxis;
+use replab_lab::LabModel;
 
-use crate::text::metrics;
 use crate::theme::Theme;
 use crate::widgets::columns::{draw_column, worst_in_each_column};
 use crate::widgets::draw_text_at;
@@ -20,9 +21,9 @@ const MIN_HEIGHT_FOR_SCALE: u16 = 4;
 
 pub(super) fn render(buf: &mut Buffer, graph: Rect, axis: TimeAxis, groups: &[LabModel], theme: &Theme) {
     let (min_top, format): (u64, fn(u64) -> String) = if groups[0].group_name.is_none() {
-        (MIN_TOP_BYTES, metrics::format_bytes)
+        (MIN_TOP_BYTES, format_bytes)
     } else {
-        (MIN_TOP_US, metrics::format_micros)
+        (MIN_TOP_US, format_micros)
     };
 
     let lags = worst_in_each_column(groups, axis, |point| point.largest_lag);

@@ -3,8 +3,8 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use replab_model::cluster::incident::diagram::{Bar, BracketKind, LaneRow, PositionedBracket};
-use replab_model::cluster::incident::lanes::{LaneState, SpanDetail};
+use replab_cluster::incident::diagram::{Bar, BracketKind, LaneRow, PositionedBracket};
+use replab_cluster::incident::lanes::{LaneState, SpanDetail};
 
 use crate::marks;
 use crate::screen::plain;

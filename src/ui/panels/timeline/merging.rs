@@ -1,7 +1,7 @@
 //! Makes one diagram of those of all groups, and of the lanes that only a sandbox has.
 
-use replab_model::cluster::incident::diagram::{Bar, Diagram, LaneRow};
-use replab_model::cluster::incident::lanes::{LaneOwner, LaneState};
+use replab_cluster::incident::diagram::{Bar, Diagram, LaneRow};
+use replab_cluster::incident::lanes::{LaneOwner, LaneState};
 
 /// Adds another group's diagram on the same axis.
 pub(super) fn add_diagram<'a>(diagram: &mut Diagram<'a>, other: Diagram<'a>) {

@@ -1,10 +1,13 @@
 //! A node's position, and a note on what it is doing, in words.
 
 use ratatui::style::Style;
-use replab_model::cluster::nodes::sample::Role;
-use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
-use replab_model::vocabulary::text::count_with_noun;
-use replab_model::{LabModel, Node, NodeName};
+use replab_cluster::Node;
+use replab_cluster::replication::status::{LinkStatus, StandbyStatus};
+use replab_data::NodeName;
+use replab_data::durations::format_elapsed;
+use replab_data::nodes::sample::Role;
+use replab_data::text::{count_with_noun, format_bytes};
+use replab_lab::LabModel;
 
 use crate::panels::topology::tree::NodeTree;
 use crate::panels::writes;
@@ -124,7 +127,7 @@ fn describe_node_activity(
     if node.sample.is_some()
         && let Some(ms) = model.stale_sample_age_ms(node)
     {
-        return format!("seen {} ago", metrics::format_elapsed(ms));
+        return format!("seen {} ago", format_elapsed(ms));
     }
 
     if node.is_restored {
@@ -178,8 +181,8 @@ fn describe_lag(standby: &StandbyStatus) -> String {
         (LinkStatus::Disconnected, _) => "disconnected".to_owned(),
         (LinkStatus::Forked, _) => "can't follow: forked".to_owned(),
         _ if standby.idle => "idle, up to date".to_owned(),
-        (LinkStatus::LastKnown { ms, .. }, _) => format!("silent {}", metrics::format_elapsed(*ms)),
-        (_, Some(bytes)) => format!("{} behind", metrics::format_bytes(bytes)),
+        (LinkStatus::LastKnown { ms, .. }, _) => format!("silent {}", format_elapsed(*ms)),
+        (_, Some(bytes)) => format!("{} behind", format_bytes(bytes)),
         _ => String::new(),
     }
 }

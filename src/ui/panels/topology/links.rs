@@ -1,9 +1,10 @@
 //! What the drawings show of a link: its state, its faults and its distance.
 
 use ratatui::style::Style;
-use replab_model::cluster::network::links::{LinkEnd, LinkFaultKind};
-use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::{LabModel, NodeName};
+use replab_cluster::replication::status::LinkStatus;
+use replab_data::NodeName;
+use replab_data::network::links::{LinkEnd, LinkFaultKind};
+use replab_lab::LabModel;
 
 use crate::panels::topology::tree::NodeTree;
 use crate::text::prose;

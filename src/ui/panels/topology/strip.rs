@@ -4,7 +4,8 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::text::Line;
-use replab_model::{Lab, NodeName};
+use replab_data::NodeName;
+use replab_lab::Lab;
 
 use crate::panels::topology::links::StreamState;
 use crate::panels::topology::tree::NodeTree;

@@ -2,9 +2,11 @@
 
 use std::cell::OnceCell;
 
-use replab_model::cluster::replication::status::StandbyStatus;
-use replab_model::vocabulary::terms::SyncState;
-use replab_model::{LabModel, Node, NodeName};
+use replab_cluster::Node;
+use replab_cluster::replication::status::StandbyStatus;
+use replab_data::NodeName;
+use replab_data::terms::SyncState;
+use replab_lab::LabModel;
 
 use crate::view::View;
 

@@ -15,9 +15,11 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::cluster::replication::status::{LinkStatus, StandbyStatus};
-use replab_model::lessons::script::{HighlightTarget, Script};
-use replab_model::{Lab, LabModel, Lsn, Node, NodeName, Stamp};
+use replab_cluster::Node;
+use replab_cluster::replication::status::{LinkStatus, StandbyStatus};
+use replab_data::{Lsn, NodeName, Stamp};
+use replab_lab::{Lab, LabModel};
+use replab_lesson::script::{HighlightTarget, Script};
 
 use self::bar::WalScale;
 use self::layout::{Columns, RowAreas};

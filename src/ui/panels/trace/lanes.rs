@@ -5,9 +5,9 @@ use std::ops::Range;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use replab_model::NodeName;
-use replab_model::cluster::work::trace::{CommitTrace, TraceEvent, TracedStandby};
-use replab_model::vocabulary::terms::SyncState;
+use replab_data::NodeName;
+use replab_data::terms::SyncState;
+use replab_data::work::trace::{CommitTrace, TraceEvent, TracedStandby};
 
 use crate::text::prose;
 use crate::theme::Theme;

@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use replab_model::NodeName;
-use replab_model::cluster::work::trace::{CommitTrace, TraceEvent, TraceMessage, TraceOutcome};
+use replab_data::NodeName;
+use replab_data::work::trace::{CommitTrace, TraceEvent, TraceMessage, TraceOutcome};
 
 use crate::panels::lesson::mentions::Mentions;
 use crate::panels::trace::lanes::{Lanes, decides_commit};

@@ -1,11 +1,12 @@
 //! The answer to the last key or command, or other news. For a while, it takes the row of the consequence.
 
 use ratatui::style::Style;
-use replab_model::LabModel;
-use replab_model::cluster::command::{Command, WorkloadCommand};
-use replab_model::cluster::journal::{Actor, EntryKind, JournalEntry, Tone};
-use replab_model::diagnosis::situation::Situation;
-use replab_model::lessons::script::{Script, Step};
+use replab_cluster::command::{Command, WorkloadCommand};
+use replab_cluster::journal::{Actor, EntryKind, JournalEntry};
+use replab_control::diagnosis::situation::Situation;
+use replab_data::tone::Tone;
+use replab_lab::LabModel;
+use replab_lesson::script::{Script, Step};
 
 use crate::panels::journal;
 use crate::panels::lesson::text::without_answer;

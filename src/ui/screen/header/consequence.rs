@@ -1,18 +1,21 @@
 //! The row below the state line: what follows from the situation.
 
-use replab_model::cluster::failover::detector::FailoverCause;
-use replab_model::cluster::failover::handover::HandoverKind;
-use replab_model::cluster::journal::{EntryKind, JournalEntry, Tone};
-use replab_model::cluster::primaries::conflict_row::{ConflictRow, RowState};
-use replab_model::cluster::replication::takeover::Takeover;
-use replab_model::cluster::symptom::Symptom;
-use replab_model::cluster::work::loss_status::{ChangeLoss, Doubt, Loss};
-use replab_model::cluster::work::stale_share::StaleShare;
-use replab_model::diagnosis::situation::{Situation, Trouble};
-use replab_model::lessons::script::Script;
-use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::vocabulary::text::{capitalize, joined};
-use replab_model::{LabModel, NodeName};
+use replab_cluster::failover::detector::FailoverCause;
+use replab_cluster::failover::handover::HandoverKind;
+use replab_cluster::journal::{EntryKind, JournalEntry};
+use replab_cluster::primaries::conflict_row::{ConflictRow, RowState};
+use replab_cluster::replication::takeover::Takeover;
+use replab_cluster::symptom::Symptom;
+use replab_cluster::work::loss_status::{ChangeLoss, Doubt, Loss};
+use replab_cluster::work::stale_share::StaleShare;
+use replab_control::diagnosis::situation::{Situation, Trouble};
+use replab_data::NodeName;
+use replab_data::durations::format_elapsed;
+use replab_data::terms::CommitLevel;
+use replab_data::text::{capitalize, joined};
+use replab_data::tone::Tone;
+use replab_lab::LabModel;
+use replab_lesson::script::Script;
 
 use super::headline::describe_trouble;
 use super::{answer, lost_writes, measured_effect};
@@ -116,7 +119,7 @@ fn describe_election(model: LabModel) -> Option<String> {
 
     let primary = model.primary.as_ref()?;
     let (cause, left_ms) = model.ms_until_failover()?;
-    let time = metrics::format_elapsed(left_ms);
+    let time = format_elapsed(left_ms);
     Some(if cause == FailoverCause::CutOff {
         format!("{primary} has lost every standby, so the lab fails over in {time}.")
     } else {
@@ -144,7 +147,7 @@ fn describe_timeout(model: LabModel) -> Option<String> {
     }
     Some(format!(
         "PostgreSQL notices the silence in {}.",
-        metrics::format_elapsed(left_ms)
+        format_elapsed(left_ms)
     ))
 }
 

@@ -1,14 +1,17 @@
 //! The lab's situation in words: the state line, and the shorter sentence for large text.
 
 use ratatui::style::Style;
-use replab_model::cluster::network::links::LinkEnd;
-use replab_model::cluster::replication::sync_rule::CandidateState;
-use replab_model::cluster::symptom::Level;
-use replab_model::cluster::work::loss_status::{ChangeLoss, ClientLoss, Doubt, Loss};
-use replab_model::cluster::work::stale_share::StaleShare;
-use replab_model::diagnosis::situation::{Failover, Severity, Situation, Trouble, Unsettled};
-use replab_model::vocabulary::text::{capitalize, joined, singular_or_plural};
-use replab_model::{Fault, LabModel, Node, NodeName};
+use replab_cluster::replication::rule_wording::CandidateState;
+use replab_cluster::symptom::Level;
+use replab_cluster::work::loss_status::{ChangeLoss, ClientLoss, Doubt, Loss};
+use replab_cluster::work::stale_share::StaleShare;
+use replab_cluster::{Fault, Node};
+use replab_control::diagnosis::situation::{Failover, Severity, Situation, Trouble, Unsettled};
+use replab_data::NodeName;
+use replab_data::durations::{format_elapsed, format_micros};
+use replab_data::network::links::LinkEnd;
+use replab_data::text::{capitalize, format_bytes, joined, singular_or_plural};
+use replab_lab::LabModel;
 
 use crate::panels::writes;
 use crate::text::{metrics, prose};
@@ -36,7 +39,7 @@ impl Headline {
     pub(crate) fn of(situation: &Situation, model: LabModel) -> Self {
         match situation {
             Situation::Stale(since) => {
-                let time = metrics::format_elapsed(model.shared.now.ms_since(*since));
+                let time = format_elapsed(model.shared.now.ms_since(*since));
                 let text = format!(
                     "What you see may be stale: {} has not answered for {time}",
                     engine(model)
@@ -170,7 +173,7 @@ fn blocked(model: LabModel, commits: u64, longest_us: u64) -> Headline {
     let label = match longest_us / 1_000_000 {
         0 => "■ BLOCKED:".to_owned(),
         seconds @ ..60 => format!("■ BLOCKED for {seconds} s:"),
-        _ => format!("■ BLOCKED for {}:", metrics::format_micros(longest_us)),
+        _ => format!("■ BLOCKED for {}:", format_micros(longest_us)),
     };
     let count = metrics::plural(commits as usize, "commit");
     let waiting = format!("{count} {} waiting", singular_or_plural(commits, "is", "are"));
@@ -230,7 +233,7 @@ fn why_standby_is_silent(model: LabModel, server: &NodeName, name: &str) -> Opti
 fn failed_over(glyph: &str, failover: &Failover, loss: Option<&ChangeLoss>) -> Headline {
     let verb = if failover.is_switchover { "SWITCHED" } else { "FAILED" };
     let label = format!("{glyph} {verb} OVER to {}", failover.primary);
-    let outage = failover.outage_us.map(metrics::format_micros);
+    let outage = failover.outage_us.map(format_micros);
     let loss_forms = loss.map(|loss| describe_loss(failover, loss));
 
     let texts = match (&outage, &loss_forms) {
@@ -288,10 +291,7 @@ fn fault(troubles: &[Trouble]) -> Headline {
 
 pub(super) fn describe_trouble(trouble: &Trouble) -> String {
     match trouble {
-        Trouble::LowDisk(free) => format!(
-            "only {} of disk is free, so the writer is paused",
-            metrics::format_bytes(*free)
-        ),
+        Trouble::LowDisk(free) => format!("only {} of disk is free, so the writer is paused", format_bytes(*free)),
         Trouble::Fault(Fault::Link(fault)) => format!("link {fault}"),
         Trouble::Fault(fault) => fault.describe(),
         Trouble::RegionDown(region) => format!("region {region} is down"),

@@ -1,12 +1,13 @@
 //! The row below the state line after a loss: where the writes still are, and what had been lost before.
 
-use replab_model::cluster::failover::transactions::describe_tables;
-use replab_model::cluster::work::ledger::{WriteIds, count, ids_intersection, ids_union};
-use replab_model::cluster::work::loss_status::{ClientLoss, LostWork};
-use replab_model::cluster::work::verdict::{Verdict, Verification};
-use replab_model::diagnosis::situation::Failover;
-use replab_model::vocabulary::text::{capitalize, joined, singular_or_plural};
-use replab_model::{LabModel, NodeName};
+use replab_cluster::work::loss_status::{ClientLoss, LostWork};
+use replab_cluster::work::verdict::{Verdict, Verification};
+use replab_control::diagnosis::situation::Failover;
+use replab_data::NodeName;
+use replab_data::failover::transactions::describe_tables;
+use replab_data::text::{capitalize, joined, singular_or_plural};
+use replab_data::work::write_ids::{WriteIds, count, ids_intersection, ids_union};
+use replab_lab::LabModel;
 
 use crate::text::metrics;
 

@@ -1,10 +1,9 @@
 //! Describes what the last change has done to the commit latency.
 
-use replab_model::cluster::network::links::LinkFault;
-use replab_model::cluster::replication::sync_rule::SyncRule;
-use replab_model::cluster::work::commit_cost::{Latency, MeasuredEffect, SetupChange};
-
-use crate::text::metrics::format_micros;
+use replab_cluster::work::commit_cost::{Latency, MeasuredEffect, SetupChange};
+use replab_data::durations::format_micros;
+use replab_data::network::links::LinkFault;
+use replab_data::sync_rule::SyncRule;
 
 /// The sentence in several forms, the longest first.
 pub(super) fn sentences(effect: &MeasuredEffect) -> [String; 3] {

@@ -5,11 +5,13 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::vocabulary::terms::CommitLevel;
-use replab_model::{LabModel, LabStage, Node};
+use replab_cluster::{LabStage, Node};
+use replab_data::durations::format_elapsed;
+use replab_data::terms::CommitLevel;
+use replab_lab::LabModel;
 
 use crate::panels::rule_text;
-use crate::text::{metrics, prose};
+use crate::text::prose;
 use crate::theme::{ColourMode, Theme};
 use crate::view::{Medium, View};
 use crate::widgets::{self, spinner_frame};
@@ -122,7 +124,7 @@ fn running_command(model: LabModel, view: &View, max_width: usize) -> Option<Spa
     let state = if op.deferred {
         "waits".to_owned()
     } else {
-        metrics::format_elapsed(model.shared.now.ms_since(op.since))
+        format_elapsed(model.shared.now.ms_since(op.since))
     };
     let command_width = max_width
         .min(MAX_COMMAND_WIDTH)

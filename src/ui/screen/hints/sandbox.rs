@@ -5,7 +5,8 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::macros::span;
 use ratatui::text::{Line, Span};
-use replab_model::{LabModel, NodeName};
+use replab_data::NodeName;
+use replab_lab::LabModel;
 
 use crate::input::bindings::binding_for;
 use crate::input::bindings::next_steps::{NextStep, next_steps};

@@ -1,7 +1,7 @@
 //! The screen with the console: the servers' rows, the lesson's text, and below them the console.
 
 use ratatui::layout::Rect;
-use replab_model::lessons::script::Script;
+use replab_lesson::script::Script;
 
 use crate::panels::topology::wal_bars;
 use crate::panels::{lesson, transcript};

@@ -5,8 +5,8 @@
 //! recipe, or for something unforeseen such as a hint or an error.
 
 use ratatui::layout::Rect;
-use replab_model::LabModel;
-use replab_model::lessons::script::{HighlightTarget, Script, Step, StepProgress};
+use replab_lab::LabModel;
+use replab_lesson::script::{HighlightTarget, Script, Step, StepProgress};
 
 use crate::panels::topology::wal_bars;
 use crate::panels::{lesson, timeline};

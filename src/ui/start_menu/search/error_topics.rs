@@ -1,10 +1,10 @@
 //! Turns a pasted error message into the topic of the lesson that explains it. The topic is then searched for like any
 //! other query, so it also works in a teacher's own course, and doesn't give away the cause of an exercise.
 
-use replab_model::cluster::cause_name::CauseName;
-use replab_model::cluster::log::known_errors;
-use replab_model::cluster::log::logged_errors::Activity;
-use replab_model::vocabulary::text::joined;
+use replab_data::log::cause_name::CauseName;
+use replab_data::log::known_errors;
+use replab_data::log::logged_errors::Activity;
+use replab_data::text::joined;
 
 /// The errors that have a more specific lesson than the one for their activity.
 const TOPICS: &[(&[CauseName], &str)] = &[

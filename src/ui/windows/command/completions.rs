@@ -1,8 +1,8 @@
 //! Completions at the command prompt: verbs, then node names, words and settings, from the commands' own table.
 
-use replab_model::LabModel;
-use replab_model::cluster::command::{Command, CommandSpec, PatroniSetting, all_command_specs};
-use replab_model::cluster::patroni::ETCD;
+use replab_cluster::command::{Command, CommandSpec, PatroniSetting, all_command_specs};
+use replab_data::patroni::ETCD;
+use replab_lab::LabModel;
 
 use crate::input::keys::{EJECT, SHARE};
 

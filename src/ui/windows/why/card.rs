@@ -3,11 +3,11 @@
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::LabModel;
-use replab_model::cluster::command::Command;
-use replab_model::cluster::symptom::Level;
-use replab_model::commands::repair_effect::describe_as_repair;
-use replab_model::diagnosis::explanation::Diagnosis;
+use replab_cluster::command::Command;
+use replab_cluster::symptom::Level;
+use replab_control::commands::repair_effect::describe_as_repair;
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_lab::LabModel;
 
 use crate::input::bindings::next_steps::key_for;
 use crate::input::keys::Key;

@@ -3,10 +3,10 @@
 use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use replab_model::cluster::command::Command;
-use replab_model::cluster::symptom::Level;
-use replab_model::diagnosis::explanation::Diagnosis;
-use replab_model::diagnosis::plan::recipe::RecipeLine;
+use replab_cluster::command::Command;
+use replab_cluster::symptom::Level;
+use replab_control::diagnosis::explanation::Diagnosis;
+use replab_control::diagnosis::plan::recipe::RecipeLine;
 
 use crate::text::{command_lines, prose};
 use crate::theme::Theme;

@@ -3,8 +3,9 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use replab_model::cluster::replication::wal_extent::WalExtent;
-use replab_model::{LabModel, Lsn};
+use replab_cluster::replication::wal_extent::WalExtent;
+use replab_data::Lsn;
+use replab_lab::LabModel;
 
 use crate::marks;
 use crate::widgets::plot::fill_row;

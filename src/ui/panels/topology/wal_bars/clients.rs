@@ -5,9 +5,9 @@ use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
 use ratatui::widgets::{Block, BorderType, Widget};
-use replab_model::LabModel;
-use replab_model::cluster::work::stale_share::StaleShare;
-use replab_model::diagnosis::clients::ClientsState;
+use replab_cluster::work::stale_share::StaleShare;
+use replab_control::diagnosis::clients::ClientsState;
+use replab_lab::LabModel;
 
 use super::layout::BOXED;
 use super::{Row, draw_moving_dots, fitting_link_label};

@@ -2,8 +2,9 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use replab_model::cluster::primaries::conflict_row::ConflictRow;
-use replab_model::{Lab, LabModel, Stamp};
+use replab_cluster::primaries::conflict_row::ConflictRow;
+use replab_data::Stamp;
+use replab_lab::{Lab, LabModel};
 
 use super::Row;
 use crate::marks;

@@ -2,7 +2,8 @@
 //! name above its bar, or one.
 
 use ratatui::layout::Rect;
-use replab_model::{Group, Lab, Node};
+use replab_cluster::{Group, Node};
+use replab_lab::Lab;
 
 use super::{is_highlighted, is_plain_standby, marked_write};
 use crate::panels::topology::tree::NodeTree;

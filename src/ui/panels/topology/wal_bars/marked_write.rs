@@ -3,13 +3,12 @@
 use ratatui::buffer::Buffer;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::cluster::work::marked_write::{MarkedWrite, Visibility};
-use replab_model::{Lab, LabModel};
+use replab_cluster::work::marked_write::{MarkedWrite, Visibility};
+use replab_lab::{Lab, LabModel};
 
-use super::bar;
 use super::layout::BOXED;
 use super::origins::Origins;
-use super::{Common, Row, server};
+use super::{Common, Row, bar, server};
 use crate::marks;
 use crate::text::prose;
 use crate::theme::Theme;

@@ -13,15 +13,18 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_model::cluster::network::links::LinkEnd;
-use replab_model::cluster::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
-use replab_model::{Lab, LabModel, Node, Stamp};
+use replab_cluster::Node;
+use replab_cluster::primaries::subscriptions::{SubscriptionState, SubscriptionStatus};
+use replab_data::Stamp;
+use replab_data::durations::format_micros;
+use replab_data::network::links::LinkEnd;
+use replab_lab::{Lab, LabModel};
 
 use super::bar::{self, BarLook, BarShape, Emphasis, WalScale};
 use super::{Row, server};
 use crate::marks;
 use crate::panels::topology::links::link_annotation;
-use crate::text::{metrics, prose};
+use crate::text::prose;
 use crate::theme::Theme;
 use crate::widgets::{self, draw_text_at};
 
@@ -136,7 +139,7 @@ fn describe(status: &SubscriptionStatus, model: LabModel, theme: &Theme) -> (Vec
             let is_late = status.state == SubscriptionState::Silent;
             let label = match link {
                 Some(link) if has_link_fault || !is_late => link,
-                _ if lag_us >= NOTABLE_LAG_US => format!("{} behind", metrics::format_micros(lag_us)),
+                _ if lag_us >= NOTABLE_LAG_US => format!("{} behind", format_micros(lag_us)),
                 _ => return (Vec::new(), None),
             };
             let short = label

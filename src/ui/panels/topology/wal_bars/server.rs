@@ -6,9 +6,10 @@ use ratatui::macros::span;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, BorderType, Widget};
-use replab_model::cluster::replication::status::LinkStatus;
-use replab_model::vocabulary::text::count_with_noun;
-use replab_model::{LabModel, Node};
+use replab_cluster::Node;
+use replab_cluster::replication::status::LinkStatus;
+use replab_data::text::{count_with_noun, format_bytes};
+use replab_lab::LabModel;
 
 use super::bar::{self, BarLook, BarShape, Emphasis, Thickness};
 use super::layout::BOXED;
@@ -17,7 +18,7 @@ use super::{Common, Row, origins};
 use crate::marks;
 use crate::panels::topology::card::{self, fit_note};
 use crate::panels::topology::tree::NodeTree;
-use crate::text::{metrics, prose};
+use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::View;
 use crate::widgets::plot::fill_row;
@@ -344,11 +345,11 @@ fn note(row: &Row, tree: &NodeTree, max_width: usize, theme: &Theme) -> (String,
             ];
             prose::first_fitting(forms, max_width).unwrap_or_default()
         }
-        BarNote::Diverged(bytes) => format!("{} diverged", metrics::format_bytes(bytes)),
-        BarNote::Unacknowledged(bytes) => format!("{} unacknowledged", metrics::format_bytes(bytes)),
+        BarNote::Diverged(bytes) => format!("{} diverged", format_bytes(bytes)),
+        BarNote::Unacknowledged(bytes) => format!("{} unacknowledged", format_bytes(bytes)),
         BarNote::Newest => "newest WAL".to_owned(),
         BarNote::PlusHeartbeat => "plus heartbeats".to_owned(),
-        BarNote::Behind(bytes) => format!("{} behind", metrics::format_bytes(bytes)),
+        BarNote::Behind(bytes) => format!("{} behind", format_bytes(bytes)),
         BarNote::Nothing => String::new(),
     };
     (text, None)

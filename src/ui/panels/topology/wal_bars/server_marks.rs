@@ -1,10 +1,12 @@
 //! What a server's row says, as values. The row is drawn from these, and the tests check them.
 
-use replab_model::cluster::replication::wal_extent::WalExtent;
-use replab_model::cluster::work::ledger;
-use replab_model::cluster::work::loss_status::Loss;
-use replab_model::vocabulary::terms::SyncState;
-use replab_model::{LabModel, Node, NodeName};
+use replab_cluster::Node;
+use replab_cluster::replication::wal_extent::WalExtent;
+use replab_cluster::work::loss_status::Loss;
+use replab_data::NodeName;
+use replab_data::terms::SyncState;
+use replab_data::work::write_ids::count;
+use replab_lab::LabModel;
 
 use super::is_plain_standby;
 use crate::panels::topology::links::StreamState;
@@ -134,7 +136,7 @@ fn stranded_writes(node: &Node, model: LabModel) -> Option<BarNote> {
         }
         None => return None,
     };
-    let writes = ledger::count(writes);
+    let writes = count(writes);
     (writes > 0).then_some(BarNote::Stranded { writes, is_found })
 }
 

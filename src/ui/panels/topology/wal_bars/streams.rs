@@ -5,9 +5,9 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::style::Style;
-use replab_model::Node;
-use replab_model::cluster::replication::sync_rule::SyncRule;
-use replab_model::vocabulary::terms::SyncState;
+use replab_cluster::Node;
+use replab_data::sync_rule::SyncRule;
+use replab_data::terms::SyncState;
 
 use super::{Row, draw_moving_dots, fitting_link_label};
 use crate::marks;

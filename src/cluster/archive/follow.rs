@@ -1,0 +1,218 @@
+//! Follows what samples, logs and listings show of the archive, and enforces its size limit.
+
+use replab_data::NodeName;
+use replab_data::archive::CommandKind;
+use replab_data::archive::listing::Hole;
+use replab_data::archive::segment::Segment;
+use replab_data::nodes::sample::Sample;
+use replab_data::text::{count_with_noun, format_bytes, singular_or_plural};
+use replab_data::tone::Tone;
+
+use crate::archive::restorable;
+use crate::command::LabCommand;
+use crate::effect::{Effect, FollowUp};
+use crate::journal::EntryKind;
+use crate::{Group, Model, ModelMut, Node};
+
+/// Follows a node's new sample; `before` is the previous one.
+pub fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) {
+    if model.primary.as_ref() == Some(name) && model.has_archive() {
+        restorable::record_primary_sample(model);
+    }
+
+    let Some(node) = model.node(name) else { return };
+    if node.archiver().is_none() && node.archive.is_unused() {
+        return;
+    }
+
+    let streams_again = node.archive.is_fetching && model.view().is_receiving_stream(node);
+    let counters = |sample: &Sample| {
+        (
+            sample.start_epoch_us,
+            sample.role,
+            sample.archiver.as_ref().map(|a| a.archived),
+        )
+    };
+    let is_stuck = node.archiver().is_some_and(|archiver| archiver.waiting > 0)
+        && before.map(counters) == node.sample.as_ref().map(counters);
+
+    let now = model.shared.now;
+    let Some(node) = model.node_mut(name) else { return };
+    if is_stuck {
+        node.archive.waits_since.get_or_insert(now);
+    } else {
+        node.archive.waits_since = None;
+    }
+    if streams_again {
+        node.archive.is_fetching = false;
+    }
+
+    follow_unstored_segment(model, name);
+}
+
+/// Counts a segment that a node has restored from an archive, which only its log shows.
+pub fn on_segment_restored(model: &mut ModelMut, name: &NodeName, segment: Segment) {
+    let Some(node) = model.node_mut(name) else { return };
+    if node.archive.newest_fetched < Some(segment) {
+        node.archive.newest_fetched = Some(segment);
+        node.archive.fetched += 1;
+    }
+
+    let was_fetching = std::mem::replace(&mut node.archive.is_fetching, true);
+    if !was_fetching && node.upstream.is_some() {
+        model.log(
+            EntryKind::WalFromArchive(name.clone()),
+            Tone::Plain,
+            format!("{name} is getting WAL from the archive, through its restore_command"),
+        );
+    }
+}
+
+/// Notes with which segment the archive began, and enforces its limit.
+pub fn check_store(model: &mut ModelMut) -> FollowUp {
+    if model.archive.is_unused() || model.shared.is_resetting() {
+        return FollowUp::default();
+    }
+
+    let oldest = model.archive.store.ranges().map(|(first, _)| first.number).min();
+    if oldest.is_none() || model.archive.began_with.is_none() {
+        model.archive.began_with = oldest;
+    }
+    enforce_limit(model)
+}
+
+/// Notes a segment that an `archive_command` has reported as archived, and that isn't in the lab's archive.
+fn follow_unstored_segment(model: &mut ModelMut, name: &NodeName) {
+    let now = model.shared.now;
+    let store = &model.group.archive.store;
+    let archiver = model.node(name).and_then(Node::archiver);
+    let claimed = archiver.and_then(|archiver| archiver.last_segment);
+    let unstored = claimed.filter(|segment| !store.contains(*segment) && !store.lost.contains(segment));
+    let was_checked_segment_stored = model
+        .node(name)
+        .and_then(|node| node.archive.unstored)
+        .is_some_and(|(segment, _)| store.contains(segment));
+
+    let Some(node) = model.node_mut(name) else { return };
+    if unstored.is_none() || was_checked_segment_stored {
+        node.archive.unstored = None;
+    }
+    if let Some(segment) = unstored {
+        node.archive.unstored.get_or_insert((segment, now));
+    }
+}
+
+/// Makes archiving fail when the store becomes full, and succeed again when it has space.
+fn enforce_limit(model: &mut ModelMut) -> FollowUp {
+    let is_full = model.view().why_store_is_full().is_some();
+    let was_full = std::mem::replace(&mut model.archive.is_full, is_full);
+    if is_full == was_full {
+        return FollowUp::default();
+    }
+
+    let mut follow_up = FollowUp {
+        effects: vec![Effect::StoreFull(is_full)],
+        command: None,
+    };
+    let archiver = model.primary_node().and_then(Node::archiver);
+    let has_timeout = archiver.is_some_and(|archiver| archiver.has_timeout);
+    if is_full && model.heartbeat && has_timeout {
+        model.log(
+            EntryKind::HeartbeatTurnedOff,
+            Tone::Warn,
+            "with archive_timeout the heartbeat alone would fill the disk, so it was turned off",
+        );
+        follow_up.command = Some(LabCommand::Heartbeat(false).into());
+    }
+    follow_up
+}
+
+impl Group {
+    /// The holes to warn of. Those that `archive lose` made are left out, because they are shown as faults. So are gaps
+    /// before the segment with which the archive began: a checkpoint archives the segments from before `archive_mode`
+    /// was on, oldest first, when it is about to remove them.
+    pub fn unplanned_holes(&self) -> Vec<Hole> {
+        let store = &self.archive.store;
+        let is_lost = |Hole { first, count }: &Hole| {
+            (first.number..first.number + count).all(|number| store.lost.contains(&Segment { number, ..*first }))
+        };
+        let is_older = |hole: &Hole| Some(hole.first.number + hole.count) <= self.archive.began_with;
+
+        store
+            .holes()
+            .into_iter()
+            .filter(|hole| !is_lost(hole) && !is_older(hole))
+            .collect()
+    }
+}
+
+impl Model<'_> {
+    /// The archive's newest timeline, if it is newer than the primary's, or another one with the same number.
+    pub fn foreign_archive_timeline(self) -> Option<u32> {
+        let (&id, newest) = self.archive.store.timelines.last_key_value()?;
+        let fork = newest.history.last()?.1;
+
+        // The history file of a promotion may be archived before a sample shows the promotion.
+        if self.active_handover().is_some() || self.seen_promotion.is_some() {
+            return None;
+        }
+
+        // While the primary is down, a server that archives this timeline may be meant to replace it.
+        let primary = self.primary_node().filter(|node| node.is_primary())?;
+        let is_on_it = |node: &Node| node.sample.as_ref().is_some_and(|sample| sample.timeline == id);
+        let is_successor = |node: &Node| node.is_running() && is_on_it(node) && node.archiver().is_some();
+        let is_away = primary.is_down() && !self.nodes.iter().any(is_successor);
+        if !primary.accepts_writes() && !is_away {
+            return None;
+        }
+
+        let primary_timeline = primary.sample.as_ref()?.timeline;
+        let primary_fork = primary.setup()?.fork;
+        let is_foreign = id > primary_timeline || (id == primary_timeline && primary_fork != Some(fork));
+        is_foreign.then_some(id)
+    }
+
+    /// What to know of the archive when the servers keep running without the lab. `store` is its path, as they see it.
+    pub fn describe_kept_archive(self, store: &str) -> Vec<String> {
+        let mut lines = Vec::new();
+        if self.has_archive() || !self.archive.store.backups.is_empty() {
+            lines.push(format!(
+                "the servers keep the archive and the backups in {store}; nothing limits their size from now on"
+            ));
+        }
+
+        let is_broken = |node: &&Node| node.archive_command() == Some(CommandKind::Broken);
+        let still_fails = |node: &Node| {
+            format!(
+                "{} still can't archive, so its pg_wal is growing: correct the directory in its archive_command",
+                node.name
+            )
+        };
+        lines.extend(self.nodes.iter().filter(is_broken).map(still_fails));
+
+        if self.archive.is_full {
+            lines.push(format!(
+                "the archive is full, so pg_wal is growing: remove {store}/wal/.full to continue archiving"
+            ));
+        }
+        lines
+    }
+
+    /// The archive's contents and how far they restore, in a sentence.
+    pub fn describe_archive(self) -> String {
+        let store = &self.archive.store;
+        let contents = format!(
+            "the archive has {} and there {} {}, together {} of {}",
+            count_with_noun(store.segment_count(), "segment"),
+            singular_or_plural(store.backups.len() as u64, "is", "are"),
+            count_with_noun(store.backups.len() as u64, "base backup"),
+            format_bytes(store.total_bytes()),
+            format_bytes(self.archive.limit_bytes())
+        );
+
+        match self.restorable() {
+            Some(restorable) => format!("{}; {contents}", restorable.describe()),
+            None => contents,
+        }
+    }
+}

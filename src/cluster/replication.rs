@@ -1,0 +1,11 @@
+//! How standbys replicate from their primary, and the commits that wait for them.
+
+pub mod lag;
+mod rule_description;
+pub mod rule_wording;
+pub mod status;
+pub mod sync_candidates;
+pub mod takeover;
+pub mod waiting_commits;
+pub mod wal_extent;
+pub mod wal_senders;

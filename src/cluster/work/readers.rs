@@ -1,0 +1,327 @@
+//! Clients that read, and what their reads lack. Each read asks a server for the newest row of one client that writes.
+//! Which of that client's writes were acknowledged before is known, so missing writes are counted, not guessed.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::str::FromStr;
+
+use replab_data::nodes::topology::RegionName;
+use replab_data::terms::CommitLevel;
+use replab_data::text::quote_input;
+use replab_data::work::reads::{ReadPulse, ReadStats, ReadTargets};
+use replab_data::{NodeName, Stamp};
+use serde::{Deserialize, Serialize};
+
+use crate::ModelMut;
+use crate::work::stale_share::{RecentReads, StaleShare};
+/// What the chart shows, in microseconds.
+const RECENT_US: u64 = 60_000_000;
+/// Reads a second by default.
+const DEFAULT_RATE: u32 = 100;
+const MAX_CLIENTS: u32 = 64;
+
+/// Which servers are read from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum ReadRoute {
+    /// The primary, whichever node it is.
+    Primary,
+    /// Each standby in turn.
+    Standbys,
+    /// The server nearest to the clients.
+    Nearest,
+    /// The standby that is least behind.
+    Freshest,
+    /// Each client stays with one standby.
+    Sticky,
+    /// Each standby in turn, once it has replayed the client's own last write.
+    Token,
+    Node(NodeName),
+}
+
+const ROUTES: [(ReadRoute, &str); 6] = [
+    (ReadRoute::Primary, "primary"),
+    (ReadRoute::Standbys, "standbys"),
+    (ReadRoute::Nearest, "nearest"),
+    (ReadRoute::Freshest, "freshest"),
+    (ReadRoute::Sticky, "sticky"),
+    (ReadRoute::Token, "token"),
+];
+
+impl fmt::Display for ReadRoute {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Self::Node(name) = self {
+            return name.fmt(f);
+        }
+
+        let found = ROUTES.iter().find(|(route, _)| route == self);
+        f.write_str(found.map_or("", |(_, word)| word))
+    }
+}
+
+impl FromStr for ReadRoute {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match ROUTES.iter().find(|(_, word)| *word == text) {
+            Some((route, _)) => Ok(route.clone()),
+            None => text
+                .parse()
+                .map(Self::Node)
+                .map_err(|_| format!("{} is neither a read route nor a node", quote_input(text))),
+        }
+    }
+}
+
+impl TryFrom<String> for ReadRoute {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<ReadRoute> for String {
+    fn from(route: ReadRoute) -> Self {
+        route.to_string()
+    }
+}
+
+/// What the readers are asked to do.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReaderPlan {
+    /// Number of clients, 1 to 64.
+    pub clients: u32,
+    /// Reads a second of all clients together; None: as fast as they are answered.
+    pub per_second: Option<u32>,
+    /// Which servers they read from.
+    pub route: ReadRoute,
+    /// Where the clients are; None: where the writers are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub region: Option<RegionName>,
+}
+
+impl ReaderPlan {
+    /// So many clients that read from the standbys in turn, at the default rate.
+    pub fn from_standbys(clients: u32) -> Self {
+        Self {
+            clients,
+            per_second: Some(DEFAULT_RATE),
+            route: ReadRoute::Standbys,
+            region: None,
+        }
+    }
+}
+
+impl fmt::Display for ReaderPlan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rate = self.per_second.map_or("max".to_owned(), |n| format!("{n}/s"));
+        write!(f, "{} at {rate} from {}", self.clients, self.route)?;
+        if let Some(region) = &self.region {
+            write!(f, " in {region}")?;
+        }
+        Ok(())
+    }
+}
+
+impl FromStr for ReaderPlan {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let (count, rest) = words.split_first().unwrap_or((&"", &[]));
+        let clients = count.parse().ok().filter(|n| (1..=MAX_CLIENTS).contains(n));
+        let clients = clients.ok_or_else(|| {
+            format!(
+                "{} is not a number of readers from 1 to {MAX_CLIENTS}",
+                quote_input(count)
+            )
+        })?;
+
+        let mut plan = Self::from_standbys(clients);
+        for pair in rest.chunks(2) {
+            match pair {
+                ["at", "max"] => plan.per_second = None,
+                ["at", rate] => {
+                    let digits = rate.strip_suffix("/s").unwrap_or(rate);
+                    let number = digits.parse().ok().filter(|n| (1..=1_000_000).contains(n));
+                    let not_a_rate = || format!("{} is not a rate from 1/s to 1000000/s, or max", quote_input(rate));
+                    plan.per_second = Some(number.ok_or_else(not_a_rate)?);
+                }
+                ["from", route] => plan.route = route.parse()?,
+                ["in", region] => plan.region = Some(region.parse::<RegionName>().map_err(|why| why.to_string())?),
+                [keyword @ ("at" | "from" | "in")] => return Err(format!("an argument is missing after `{keyword}`")),
+                _ => return Err(format!("expected `at`, `from` or `in`, not {}", quote_input(pair[0]))),
+            }
+        }
+        Ok(plan)
+    }
+}
+
+/// The readers as the model sees them.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Readers {
+    /// What they were asked to do; None if there are no readers.
+    pub plan: Option<ReaderPlan>,
+    /// What they were to do at first: `reset` returns to it.
+    pub first: Option<ReaderPlan>,
+    /// Number of the plan.
+    pub generation: u64,
+    /// The last targets that were sent to them.
+    pub targets: ReadTargets,
+    /// What reads have lacked under this plan, by server.
+    pub nodes: BTreeMap<NodeName, ReadStats>,
+    /// Their latest metrics.
+    pub pulse: ReadPulse,
+    /// The last minute: when, reads that could be evaluated, and how many of them were stale.
+    pub recent: VecDeque<(Stamp, u64, u64)>,
+    /// The last seconds of all servers together, and of each one that is read from.
+    pub latest: RecentReads,
+    pub latest_by_node: BTreeMap<NodeName, RecentReads>,
+    #[serde(default)]
+    setup: WriteSetup,
+}
+
+/// What decides whether a read of a healthy standby can be stale.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct WriteSetup {
+    rule: Option<String>,
+    level: Option<CommitLevel>,
+    is_paused: bool,
+}
+
+/// Records the readers' report.
+pub fn on_pulse(model: &mut ModelMut, pulse: ReadPulse) {
+    let now = model.shared.now;
+    let setup = WriteSetup {
+        rule: model.write_target_rule_text().map(str::to_owned),
+        level: Some(model.writer.level()),
+        is_paused: model.writer.plan.paused,
+    };
+
+    let readers = &mut model.readers;
+    if readers.setup != setup {
+        readers.setup = setup;
+        for recent in readers.latest_by_node.values_mut().chain([&mut readers.latest]) {
+            recent.record_change(now);
+        }
+    }
+    readers.record_read_metrics(now, pulse);
+}
+
+impl Readers {
+    /// Sets a plan and drops all metrics of the last one.
+    pub fn set_plan(&mut self, plan: Option<ReaderPlan>) {
+        *self = Self {
+            plan,
+            first: self.first.take(),
+            generation: self.generation + 1,
+            targets: std::mem::take(&mut self.targets),
+            ..Self::default()
+        };
+    }
+
+    pub fn record_read_metrics(&mut self, now: Stamp, mut pulse: ReadPulse) {
+        if self.plan.is_none() || pulse.generation != self.generation {
+            return;
+        }
+
+        if pulse.nodes.is_empty() {
+            // No client could read since the last report, so the last error still applies.
+            pulse.last_error = pulse.last_error.or(self.pulse.last_error.take());
+            pulse.failed_node = pulse.failed_node.or(self.pulse.failed_node.take());
+        }
+
+        let mut all = ReadStats::default();
+        for (node, tally) in &pulse.nodes {
+            self.nodes.entry(node.clone()).or_default().add(tally);
+            all.add(tally);
+        }
+
+        self.recent.push_back((now, all.evaluated_read_count(), all.stale));
+        while self
+            .recent
+            .front()
+            .is_some_and(|(at, ..)| now.us_since(*at) > RECENT_US)
+        {
+            self.recent.pop_front();
+        }
+
+        self.record_latest_by_node(now, &pulse);
+        // The server that had the stale reads may no longer be read from.
+        let has_stale_reads = |recent: &RecentReads| recent.share() > Some(StaleShare::None);
+        if has_stale_reads(&self.latest) && !self.latest_by_node.values().any(has_stale_reads) {
+            self.latest = RecentReads::default();
+        }
+        self.latest.record(now, all.evaluated_read_count(), all.stale);
+        self.pulse = pulse;
+    }
+
+    fn record_latest_by_node(&mut self, now: Stamp, pulse: &ReadPulse) {
+        self.latest_by_node.retain(|node, _| self.targets.nodes.contains(node));
+        for node in &self.targets.nodes {
+            let found = pulse.nodes.iter().find(|(name, _)| name == node);
+            let (reads, stale) = found.map_or((0, 0), |(_, stats)| (stats.evaluated_read_count(), stats.stale));
+            self.latest_by_node
+                .entry(node.clone())
+                .or_default()
+                .record(now, reads, stale);
+        }
+    }
+
+    /// How many of the latest reads on a server were stale; None if it has answered none.
+    pub fn stale_share_of(&self, node: &NodeName) -> Option<StaleShare> {
+        self.latest_by_node.get(node)?.share()
+    }
+
+    /// Percentage of stale reads by the latest metrics; None while there are no readers.
+    pub fn current_stale_percent(&self) -> Option<f64> {
+        self.plan.as_ref()?;
+        let (_, reads, stale) = self.recent.back()?;
+        (*reads > 0).then(|| *stale as f64 * 100.0 / *reads as f64)
+    }
+
+    /// The sum of all servers.
+    pub fn total_stats(&self) -> ReadStats {
+        let mut total = ReadStats::default();
+        for stats in self.nodes.values() {
+            total.add(stats);
+        }
+        total
+    }
+
+    /// Reads a second, by the latest metrics.
+    pub fn reads_per_second(&self) -> f64 {
+        let reads: u64 = self.pulse.nodes.iter().map(|(_, tally)| tally.reads).sum();
+        if self.pulse.interval_us == 0 {
+            0.0
+        } else {
+            reads as f64 * 1e6 / self.pulse.interval_us as f64
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plan_round_trips() {
+        for text in [
+            "4 at 100/s from standbys",
+            "1 at max from primary",
+            "64 at 5/s from s1",
+            "2 at 100/s from token",
+        ] {
+            assert_eq!(text.parse::<ReaderPlan>().unwrap().to_string(), text);
+        }
+
+        assert_eq!(
+            "4".parse::<ReaderPlan>().unwrap().to_string(),
+            "4 at 100/s from standbys"
+        );
+        for text in ["", "0", "65", "4 at", "4 at 0/s", "4 from S1", "4 standbys", "four"] {
+            assert!(text.parse::<ReaderPlan>().is_err(), "{text}");
+        }
+    }
+}

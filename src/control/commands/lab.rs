@@ -1,0 +1,387 @@
+//! Commands for the lab as a whole: heartbeat, `verify`, `reset`, `discard` and SQL.
+
+use replab_cluster::command::{CommandOrigin, LabCommand};
+use replab_cluster::effect::Effect;
+use replab_cluster::work::loss_status::{ChangeLoss, Doubt, Loss};
+use replab_cluster::work::verdict::{self, SplitBrainSide, Verdict, Verification, VerificationInput};
+use replab_cluster::{LabStage, Model, ModelMut, Op};
+use replab_data::action::{Action, Sql, SqlRights};
+use replab_data::durations::format_seconds;
+use replab_data::nodes::sql_result::{SqlResult, summarize_result};
+use replab_data::nodes::topology::lab_identity_text;
+use replab_data::outcome::OpOutput;
+use replab_data::primaries::row_changes;
+use replab_data::text::count_with_noun;
+use replab_data::tone::Tone;
+use replab_data::work::node_rows::ClusterReading;
+use replab_data::work::write_ids::{WriteIds, count, format_first_ids, ids_difference, ids_union};
+use replab_data::{NodeName, OpId};
+
+use crate::commands::checks::require_node;
+use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
+
+impl CommandHandler for LabCommand {
+    fn validate(&self, model: Model) -> ValidationResult {
+        match self {
+            Self::Heartbeat(on) if *on == model.heartbeat => {
+                Err(format!("the heartbeat is already {}", if *on { "on" } else { "off" }))
+            }
+            Self::Sql(Sql { node, session, .. }) => {
+                require_node(model, node)?;
+                match session {
+                    Some(name) => model.shared.check_session(name, node),
+                    None => Ok(()),
+                }
+            }
+            Self::Discard(node) => require_node(model, node).map(drop),
+            Self::Heartbeat(_) | Self::Verify | Self::Reset => Ok(()),
+        }
+    }
+
+    fn confirmation_warning(&self, _: Model) -> String {
+        if let Self::Discard(node) = self {
+            return format!(
+                "If the next repair of {node} can't save the rows that only {node} has, they are gone for good."
+            );
+        }
+        "All nodes will be discarded and the initial cluster rebuilt. Writes, timelines and added nodes will be lost."
+            .to_owned()
+    }
+
+    fn start(&self, model: &mut ModelMut, origin: CommandOrigin) -> Result<Started, String> {
+        Ok(Started::Work(match self.clone() {
+            Self::Heartbeat(on) => return Ok(set_heartbeat(model, on)),
+            Self::Discard(node) => {
+                model.shared.dumps.give_up(&node);
+                model.failed_commands.clear();
+                let text = format!("the next repair of {node} goes ahead even if its rows can't be saved");
+                return Ok(Started::Immediate(text, Vec::new()));
+            }
+            Self::Verify => Action::Verify(
+                model.members().map(|node| node.name.clone()).collect(),
+                model.view().wal_work(model.members(), None),
+            ),
+            Self::Reset => Action::Reset(model.shared.topology.clone()),
+            Self::Sql(sql) => {
+                let owner = model.shared.lesson.owner_of_sql(&sql, origin);
+                if owner == CommandOrigin::Script
+                    && let Some(name) = &sql.session
+                    && model.shared.is_session_of_user(name)
+                {
+                    return Err(format!(
+                        "you have opened session {name}, and a lesson's SQL never runs with your rights; give the \
+                         step's session another name"
+                    ));
+                }
+
+                let opens = sql.session.as_ref().is_some_and(|name| !model.shared.has_session(name));
+                let is_end_known = origin == CommandOrigin::Script
+                    && sql
+                        .session
+                        .as_ref()
+                        .is_some_and(|name| model.shared.has_lesson_accepted_end_of(name));
+
+                Action::Sql {
+                    sql,
+                    opens,
+                    reports_session_end: !is_end_known,
+                    rights: model.shared.lesson.sql_rights(owner),
+                    is_watched: origin == CommandOrigin::User,
+                }
+            }
+        }))
+    }
+
+    fn prepare_operation(&self, model: &mut ModelMut, id: OpId, op: &mut Op) -> Vec<Effect> {
+        match self {
+            Self::Verify => op.ledger = Some(model.ledger.clone()),
+            Self::Reset => {
+                model.reset_patroni();
+                model.writer.plan.target = None;
+                return vec![Effect::Heartbeat(None), Effect::Writer(model.writer.plan.clone())];
+            }
+            Self::Sql(sql) => {
+                model.record_statement(id, op, sql);
+                if let Some(session) = &sql.session {
+                    let owner = model.shared.lesson.owner_of_sql(sql, op.origin);
+                    model.shared.statement_started(session, &sql.node, id, owner);
+                }
+            }
+            Self::Heartbeat(_) | Self::Discard(_) => {}
+        }
+        Vec::new()
+    }
+
+    /// A failed reset fails the lab. `outcomes::on_failed` fills in the reason afterwards.
+    fn on_failure(&self, model: &mut ModelMut) {
+        if *self == Self::Reset {
+            model.shared.stage = LabStage::Failed(String::new());
+        }
+    }
+
+    fn on_success(&self, model: &mut ModelMut, ended: &Completed<'_>) -> Vec<Effect> {
+        match (self, ended.outcome) {
+            (Self::Verify, OpOutput::Verified(reading)) => record_verification(model, reading, ended.op),
+            (Self::Sql(sql), OpOutput::Sql(result)) => {
+                model.shared.sql = Some((sql.node.clone(), result.clone()));
+            }
+            (Self::Reset, output) => return model.reset_state(output),
+            (Self::Verify | Self::Sql(_) | Self::Heartbeat(_) | Self::Discard(_), _) => {}
+        }
+        Vec::new()
+    }
+
+    fn describe_completion(&self, model: Model, ended: &Completed<'_>) -> (Tone, String) {
+        match (self, ended.outcome) {
+            (Self::Verify, _) => describe_verdict(model),
+            (Self::Sql(Sql { node, .. }), OpOutput::Sql(result)) => match &result.error {
+                Some((state, message)) => {
+                    let restore = model.node(node).and_then(|node| model.restore_of(node));
+                    // These are lock_not_available and query_canceled.
+                    let is_locked =
+                        ["55P03", "57014"].contains(&state.as_str()) && restore.is_some_and(|r| !r.locked.is_empty());
+                    let lacks_privilege = state == "42501";
+                    let hint = if is_locked {
+                        "; recovery keeps its locks until `promote`"
+                    } else if lacks_privilege {
+                        advice_on_missing_rights(model, ended.op.origin)
+                    } else {
+                        ""
+                    };
+
+                    // Class 57 is "operator intervention": a timeout, a cancel request or a shutdown.
+                    let verb = if state.starts_with("57") {
+                        "aborted the statement"
+                    } else {
+                        "refused"
+                    };
+                    let details = result.error_suffix();
+                    (
+                        Tone::Bad,
+                        format!("{node} {verb}: {message} (SQLSTATE {state}){hint}{details}"),
+                    )
+                }
+                None => (Tone::Plain, format!("{node} answers: {}", summarize_answer(result))),
+            },
+            (Self::Reset, _) => {
+                let seconds = format_seconds(model.shared.now.ms_since(ended.op.since));
+                (
+                    Tone::Good,
+                    format!("the lab is back in its initial state after {seconds}"),
+                )
+            }
+            (Self::Sql(_) | Self::Heartbeat(_) | Self::Discard(_), _) => (Tone::Plain, format!("{self}: done")),
+        }
+    }
+}
+
+/// What gives a statement from this origin the rights of a superuser; empty if it has them.
+fn advice_on_missing_rights(model: Model, origin: CommandOrigin) -> &'static str {
+    let has_consent = model.shared.lesson.has_consent;
+    match model.shared.lesson.sql_rights(origin) {
+        SqlRights::Superuser => "",
+        // A lesson may show this error on purpose.
+        SqlRights::Lesson if model.shared.lesson.expects_sql_error => "",
+        SqlRights::Lesson => "; a lesson's own SQL never runs as a superuser: use `shell NODE psql -c ...`",
+        SqlRights::Learner if has_consent => "; as in the student's copy, only the shell's psql is a superuser",
+        SqlRights::Learner => "; in this lesson file, superuser SQL needs --allow-shell",
+    }
+}
+
+fn set_heartbeat(model: &mut ModelMut, on: bool) -> Started {
+    model.heartbeat = on;
+    model.heartbeat_since = model.shared.now;
+    let sentence = if on {
+        "heartbeat on: a small write every 100 ms keeps standbys answering"
+    } else {
+        "heartbeat off: on an idle primary a standby now answers only every wal_receiver_status_interval"
+    };
+
+    let target = if on { model.primary.clone() } else { None };
+    Started::Immediate(sentence.to_owned(), vec![Effect::Heartbeat(target)])
+}
+
+/// Compares the rows that `verify` has read with the ledger, and keeps the verdict.
+fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) {
+    let mut reading = reading.clone();
+    let has_subscriptions = !model.shared.subscription_status.is_empty();
+    let foreign = if has_subscriptions {
+        reading.take_other_groups_rows(&model.client_id_range(), model.primary.as_ref())
+    } else {
+        WriteIds::default()
+    };
+
+    let ledger = op.ledger.clone().unwrap_or_else(|| model.ledger.clone());
+    let rivals: Vec<NodeName> = model.rival_primaries().map(|n| n.name.clone()).collect();
+    let mut verification = verdict::evaluate(&VerificationInput {
+        at: model.shared.now,
+        ledger: &ledger,
+        ledger_after: &model.ledger,
+        reading: &reading,
+        primary: model.primary.as_ref(),
+        system_identifier: model.system_identifier,
+        marker: &lab_identity_text(&model.shared.lab, model.group_name.as_ref()),
+        rivals: &rivals,
+    });
+
+    verification.asked = op.since;
+    if verification.lost > 0 {
+        verification.other_cause = describe_deletes(&reading)
+            .or_else(|| describe_loss_without_failover(model.view()))
+            .or_else(|| describe_patronis_rule_changes(model.view(), &verification));
+    }
+    verification.lost_transactions = model.view().disclosed_lost_transactions();
+    if has_subscriptions {
+        verification.acked = ids_union(&ledger.acked, &ledger.warned);
+        verification.foreign = foreign;
+        let own_rows = model.primary.as_ref().and_then(|name| reading.nodes.get(name)?.rows());
+        verification.own_rows = own_rows.cloned().unwrap_or_default();
+        // Subscribers already get a commit that is still waiting for a standby, and that is invisible here.
+        let ended = if model.view().has_long_waits() {
+            verification.acked.clone()
+        } else {
+            ids_union(&verification.acked, &ledger.unknown)
+        };
+        if model.timelines.len() > 1 {
+            verification.absent_rows = ids_difference(&ended, &verification.own_rows);
+        }
+    }
+
+    if model.view().is_changing_primary() {
+        let why = "a promotion is in progress".to_owned();
+        verification = Verification {
+            evaluated: false,
+            lost: 0,
+            stranded: 0,
+            lost_transactions: None,
+            verdict: Verdict::Unknown(why),
+            ..verification
+        };
+    }
+
+    // The lab can't tell which rows a DELETE has removed.
+    if verification.evaluated && reading.deleted.is_empty() {
+        model.assign_lost_writes(&mut verification);
+    }
+    add_other_losses(model.view(), &mut verification);
+    model.verification = Some(verification);
+}
+
+/// Adds what the rows of the lab's clients don't show.
+fn add_other_losses(model: Model, verification: &mut Verification) {
+    let changes = model.primary_changes.iter();
+    let losses: Vec<Option<ChangeLoss>> = changes.map(|change| model.disclosed_loss_of(change)).collect();
+    verification.are_changes_lossless = losses.iter().all(|loss| loss.as_ref().is_some_and(Loss::is_nothing));
+    verification.primaries_may_differ |= model.may_users_rows_differ();
+    for loss in losses {
+        // The verdict describes a split brain itself.
+        if let Some(Loss::Unknown(doubt)) = loss
+            && !matches!(doubt, Doubt::SecondPrimary(_))
+        {
+            verification.doubt = Some(doubt);
+        }
+    }
+    if let Some((_, doubt)) = model.unverifiable_crash() {
+        verification.are_changes_lossless = false;
+        verification.doubt = Some(doubt);
+    }
+}
+
+/// The `DELETE`s on the writer's table that the servers have counted.
+fn describe_deletes(reading: &ClusterReading) -> Option<String> {
+    if reading.deleted.is_empty() {
+        return None;
+    }
+
+    let of_node = |(node, rows): (&NodeName, &u64)| format!("{} on {node}", count_with_noun(*rows, "row"));
+    let deletes: Vec<String> = reading.deleted.iter().map(of_node).collect();
+    Some(format!(
+        "a DELETE has removed {}, which no rule protects against",
+        deletes.join(" and ")
+    ))
+}
+
+/// What may have removed acknowledged writes, if no other node has ever been a primary and no crash can have.
+fn describe_loss_without_failover(model: Model) -> Option<String> {
+    let primary = model.primary.as_ref()?;
+    let had_other_primary = model.timelines.iter().any(|timeline| timeline.node != *primary);
+    if had_other_primary || model.ledger.had_unflushed_commits {
+        return None;
+    }
+
+    Some(if model.timelines.len() > 1 {
+        format!("there was no failover, but {primary} has gone through a restore, which no rule protects against")
+    } else {
+        format!("there was no failover, so the rows were deleted on {primary}, or its files were changed")
+    })
+}
+
+/// How Patroni came to promote a standby that was missing guaranteed writes.
+fn describe_patronis_rule_changes(model: Model, verification: &Verification) -> Option<String> {
+    let changes = &model.patroni.as_ref()?.leadership.rule_changes;
+    (verification.lost_guaranteed > 0 && !changes.is_empty()).then(|| changes.join("; "))
+}
+
+/// The first rows of a query in one line, or the command tag of a statement that has no result columns. Its notices follow.
+fn summarize_answer(result: &SqlResult) -> String {
+    let rows = summarize_result(result);
+    // The tag of a query, "SELECT 1", would look like another query.
+    if result.columns.is_empty() {
+        rows
+    } else if result.rows.is_empty() {
+        "no rows".to_owned()
+    } else if rows.is_empty() {
+        "an empty value".to_owned()
+    } else {
+        rows
+    }
+}
+
+fn describe_verdict(model: Model) -> (Tone, String) {
+    let Some(verification) = &model.verification else {
+        return (Tone::Bad, "nothing was read".to_owned());
+    };
+
+    let tone = match verification.verdict {
+        Verdict::Sound if verification.is_healthy() && !model.has_row_gap() => Tone::Good,
+        Verdict::Sound => Tone::Warn,
+        Verdict::Unknown(_) | Verdict::Broken(_) => Tone::Bad,
+    };
+
+    let verdict = if verification.has_loss() {
+        verification.headline()
+    } else {
+        format!(
+            "{}; {}",
+            verification.describe_guarantee(),
+            verification.describe_losses()
+        )
+    };
+
+    let mut parts = vec![verdict];
+    for (node, side) in &verification.sides {
+        parts.push(describe_split_brain_side(node, side));
+    }
+    for (_, writes) in verification.describe_writes_per_node() {
+        parts.push(writes);
+    }
+    if let Some(lost_changes) = verification
+        .written
+        .as_deref()
+        .and_then(row_changes::describe_lost_changes)
+    {
+        parts.push(lost_changes);
+    }
+    (tone, parts.join("; "))
+}
+
+fn describe_split_brain_side(node: &NodeName, side: &SplitBrainSide) -> String {
+    match count(&side.only) {
+        0 => format!("{node} has no writer rows that the others don't have"),
+        rows => format!(
+            "only {node} has {} from the writer ({})",
+            count_with_noun(rows, "row"),
+            format_first_ids(&side.only)
+        ),
+    }
+}

@@ -1,0 +1,248 @@
+//! Changes of the rows that groups share: how many the writers make, and which are lost. Each version of a row names
+//! the one that it was made from, so a change that no row descends from was overwritten by a writer that hadn't seen
+//! it.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::nodes::topology::GroupName;
+use crate::primaries::shared_rows::DiffResult;
+use crate::text::{count_with_noun, joined, quote_input};
+
+/// What the writers do besides inserting: some writes also change or delete a row that all groups share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteMix {
+    /// Percentage of writes that also change a shared row.
+    pub updates: u32,
+    /// Percentage that also delete one.
+    pub deletes: u32,
+    /// How many shared rows to maintain; if there are fewer, a change inserts a new one.
+    pub rows: u32,
+}
+
+/// The number of shared rows if a mix names none.
+const DEFAULT_ROWS: u32 = 100;
+const MAX_ROWS: u32 = 10_000;
+
+impl fmt::Display for WriteMix {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { updates, deletes, rows } = self;
+        write!(f, "{}/{updates}/{deletes} over {rows} rows", 100 - updates - deletes)
+    }
+}
+
+impl FromStr for WriteMix {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let (shares, rows) = match words[..] {
+            [shares] => (shares, Some(DEFAULT_ROWS)),
+            [shares, "over", rows, "row" | "rows"] | [shares, "over", rows] => (shares, rows.parse().ok()),
+            _ => return Err("write three shares, and optionally the rows, as in `60/30/10 over 100 rows`".to_owned()),
+        };
+        let rows = rows.filter(|rows| (1..=MAX_ROWS).contains(rows));
+        let rows = rows.ok_or_else(|| format!("the number of rows must be from 1 to {MAX_ROWS}"))?;
+
+        let share = |part: &str| part.parse::<u32>().ok().filter(|n| *n <= 100);
+        let percentages: Option<Vec<u32>> = shares.split('/').map(share).collect();
+        match percentages.unwrap_or_default()[..] {
+            [inserts, updates, deletes] if inserts + updates + deletes == 100 => Ok(Self { updates, deletes, rows }),
+            _ => Err(format!(
+                "{} is not three shares that add up to 100, such as 60/30/10",
+                quote_input(shares)
+            )),
+        }
+    }
+}
+
+/// What a server has of the changes made on one server, another or itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriterChanges {
+    /// The server that made them.
+    pub writer: String,
+    /// How many have arrived.
+    pub changes: u64,
+    /// How many of them no row there descends from.
+    pub lost: u64,
+}
+
+/// "12 of 264 changes to shared rows lost a conflict: 9 by a, 3 by b"; None if no row was changed.
+pub fn describe_lost_changes(by_writer: &[WriterChanges]) -> Option<String> {
+    let changes: u64 = by_writer.iter().map(|counts| counts.changes).sum();
+    let lost: u64 = by_writer.iter().map(|counts| counts.lost).sum();
+    let losers = by_writer.iter().filter(|counts| counts.lost > 0);
+    let whose = joined(
+        losers.map(|counts| format!("{} by {}", counts.lost, counts.writer)),
+        ", ",
+    );
+
+    let all = count_with_noun(changes, "change");
+    match (changes, lost) {
+        (0, _) => None,
+        (_, 0) => Some(format!("no change to a shared row lost a conflict ({all})")),
+        _ => Some(format!("{lost} of {all} to shared rows lost a conflict: {whose}")),
+    }
+}
+
+/// The result of two groups updating the same rows for a while.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContentionResult {
+    /// How many rows were changed.
+    pub rows: u64,
+    /// How many changes each side made.
+    pub changes: [u64; 2],
+    /// How many of these are lost: on neither side does the row descend from them.
+    pub lost: [u64; 2],
+    /// The copies afterwards.
+    pub copies: DiffResult,
+    /// Changes on the first side by the counters in the rows, and by its journal, which has one row for each change.
+    #[serde(default)]
+    pub counted: [u64; 2],
+    /// How many more changes each side refused.
+    #[serde(default)]
+    pub refused: [u64; 2],
+}
+
+impl ContentionResult {
+    /// Counts the changes of each of `writers` that are lost on both sides. `lost` has the versions that each side has
+    /// lost; a version's name begins with the name of its writer.
+    pub fn evaluate(
+        rows: u64,
+        changes: [u64; 2],
+        writers: [&str; 2],
+        lost: &[BTreeSet<String>; 2],
+        copies: DiffResult,
+    ) -> Self {
+        let lost_on_both: Vec<&String> = lost[0].intersection(&lost[1]).collect();
+        let lost_by = |writer: &str| {
+            lost_on_both
+                .iter()
+                .filter(|version| version.split(' ').next() == Some(writer))
+                .count() as u64
+        };
+
+        Self {
+            rows,
+            changes,
+            lost: writers.map(lost_by),
+            copies,
+            ..Self::default()
+        }
+    }
+
+    /// "diverged; 12 of 180 lost"
+    pub fn summary(&self) -> String {
+        let changes: u64 = self.changes.iter().sum();
+        let lost: u64 = self.lost.iter().sum();
+        let refused = match self.refused.iter().sum::<u64>() {
+            0 => String::new(),
+            n => format!(", {n} refused"),
+        };
+        format!("{}; {lost} of {changes} lost{refused}", self.copies.convergence_label())
+    }
+
+    /// What both sides did, and what is left of it.
+    pub fn describe(&self, [a, b]: [&GroupName; 2]) -> String {
+        let [one, other] = self.changes;
+        let lost = self.lost.iter().sum::<u64>();
+        let all = one + other;
+        let rows = count_with_noun(self.rows, "row");
+        let refused = match self.refused {
+            [0, 0] => String::new(),
+            [one, other] => format!(". Refused: {one} on {a}, {other} on {b}"),
+        };
+        let done = format!("{a} and {b} changed the same {rows}, {one} and {other} times{refused}");
+        let lost = match lost {
+            0 => "No change was lost".to_owned(),
+            n => format!("{n} of these {all} changes lost a conflict, and no client got an error"),
+        };
+        let mut sentences = vec![done, lost];
+
+        let [in_rows, in_journal] = self.counted;
+        if in_rows < in_journal {
+            sentences.push(format!(
+"The counters in the rows add up to {in_rows}, but replab.changes lists {in_journal}, because a change that loses a \
+ conflict also loses its increment"
+));
+        }
+
+        sentences.push(self.copies.describe([a, b]));
+        sentences.join(". ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mix_round_trips() {
+        let mix: WriteMix = "60/30/10 over 50 rows".parse().unwrap();
+        assert_eq!(
+            mix,
+            WriteMix {
+                updates: 30,
+                deletes: 10,
+                rows: 50
+            }
+        );
+        assert_eq!(mix.to_string().parse(), Ok(mix));
+        assert_eq!(
+            "0/100/0".parse(),
+            Ok(WriteMix {
+                updates: 100,
+                deletes: 0,
+                rows: 100
+            })
+        );
+
+        for wrong in [
+            "",
+            "60/30",
+            "60/30/20",
+            "60/x/30/10",
+            "60/30/10 over",
+            "60/30/10 over 0 rows",
+            "a/b/c",
+            "300/1/1",
+            "1/1/98/0",
+        ] {
+            assert!(wrong.parse::<WriteMix>().is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn change_is_lost_only_if_neither_side_has_it() {
+        let versions = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<_>>();
+        let lost = [versions(&["a 1", "a 2", "b 7"]), versions(&["a 2", "b 7", "b 8"])];
+        let contest = ContentionResult::evaluate(3, [5, 9], ["a", "b"], &lost, DiffResult::default());
+        assert_eq!(
+            (contest.changes, contest.lost),
+            ([5, 9], [1, 1]),
+            "a 1 is on the second, b 8 on the first"
+        );
+    }
+
+    #[test]
+    fn losses_are_reported_per_writer() {
+        let of = |writer: &str, changes, lost| WriterChanges {
+            writer: writer.to_owned(),
+            changes,
+            lost,
+        };
+        assert_eq!(describe_lost_changes(&[]), None);
+        assert_eq!(
+            describe_lost_changes(&[of("a", 7, 0)]).unwrap(),
+            "no change to a shared row lost a conflict (7 changes)"
+        );
+        let expected = "4 of 16 changes to shared rows lost a conflict: 3 by a, 1 by b";
+        assert_eq!(
+            describe_lost_changes(&[of("a", 7, 3), of("b", 9, 1)]).unwrap(),
+            expected
+        );
+    }
+}

@@ -1,0 +1,234 @@
+//! What the learner has done in a lesson. Unlike the lesson's progress, it survives jumps and restarts.
+
+use std::collections::BTreeMap;
+
+use replab_cluster::command::Command;
+use replab_cluster::decisions::step_record::{Solver, StepRecord};
+use replab_data::Stamp;
+use replab_data::text::clip_chars;
+use serde::{Deserialize, Serialize};
+
+use crate::script::{Script, StepKind};
+
+/// How many commands are recorded. Later ones are only counted.
+const COMMANDS_MAX: usize = 1_000;
+/// A recorded command is cut after so many characters.
+const COMMAND_CHARS: usize = 500;
+
+/// Whose homework a lesson is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandIn {
+    /// The student's name.
+    pub name: String,
+    /// The fingerprint of the lesson's file, which a student's copy shares with its original.
+    pub fingerprint: String,
+}
+
+/// A command of the learner.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LearnerCommand {
+    /// Milliseconds since the lab was opened.
+    pub at_ms: u64,
+    pub command: String,
+    /// Whether the lab refused it at once.
+    pub refused: bool,
+}
+
+/// The learner's work. It stays empty in a headless run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LearnerRecord {
+    /// By the index of the step.
+    pub steps: BTreeMap<usize, StepRecord>,
+    /// The step of the attempt in progress, and when that began.
+    pub attempt: Option<(usize, Stamp)>,
+    /// If the lesson was resumed, the ID of the lab in which the learner began it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_lab: Option<String>,
+    /// When the lesson's end was first reached.
+    pub finished_at: Option<Stamp>,
+    /// Whether the learner got to the last text, with nothing left to do but to close it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_reached_last_text: bool,
+    /// Whether the learner has given a command during a task, or had a shell then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_worked_on_task: bool,
+    pub commands: Vec<LearnerCommand>,
+    /// How many more commands there were.
+    pub commands_omitted: usize,
+    /// How many shells were opened. What is typed there isn't recorded.
+    pub shells: usize,
+}
+
+impl LearnerRecord {
+    /// Whether the learner has done more than read, so that this counts as an attempt at the lesson.
+    pub fn has_work(&self) -> bool {
+        self.has_worked_on_task || self.steps.values().any(StepRecord::has_work)
+    }
+
+    /// The record of a step, with the time of an attempt that is still in progress.
+    pub fn of_step(&self, step: usize, now: Stamp) -> StepRecord {
+        let record = self.steps.get(&step).copied().unwrap_or_default();
+        let open_ms = match self.attempt {
+            Some((attempt_step, since)) if attempt_step == step => now.ms_since(since),
+            _ => 0,
+        };
+        StepRecord {
+            ms: record.ms + open_ms,
+            ..record
+        }
+    }
+}
+
+impl Script {
+    fn update_record(&mut self, step: usize, change: impl FnOnce(&mut StepRecord)) {
+        if self.interactive {
+            change(self.learner.steps.entry(step).or_default());
+        }
+    }
+
+    /// Records the hints that the current step shows.
+    pub fn record_hints(&mut self) {
+        let shown = self.hints;
+        self.update_record(self.at, |record| {
+            record.hints = record.hints.max(shown + usize::from(record.asked_why));
+        });
+    }
+
+    /// Records that the learner has asked for the causes that a task hides.
+    pub fn record_why(&mut self) {
+        let Some(goal) = self.goal_that_hides_causes() else {
+            return;
+        };
+
+        self.hints_taken += 1;
+        self.update_record(goal, |record| {
+            record.asked_why = true;
+            record.hints += 1;
+        });
+    }
+
+    /// Records an answer to the current question.
+    pub fn record_answer(&mut self, choice: usize) {
+        self.answers.insert(self.at, choice);
+        self.update_record(self.at, |record| {
+            record.first_answer.get_or_insert(choice);
+        });
+    }
+
+    /// Records that the lab passes the current question, or runs the current step of a solution.
+    pub fn record_given_away(&mut self) {
+        let is_question = self.question_at_step(self.at).is_some();
+        let step = if is_question {
+            self.at
+        } else {
+            self.goal_step_of_task(self.at)
+        };
+        self.update_record(step, |record| {
+            record.is_given_away |= record.first_answer.is_none() && record.solved_by.is_none();
+        });
+    }
+
+    /// Records that the current goal is reached.
+    pub fn record_goal_reached(&mut self) {
+        let is_learners_attempt = self.is_interactive() && !self.showing_solution;
+        self.update_record(self.at, |record| {
+            let solver = if is_learners_attempt && !record.is_given_away {
+                Solver::Learner
+            } else {
+                Solver::Lab
+            };
+            if !record.is_given_up {
+                record.solved_by.get_or_insert(solver);
+            }
+        });
+    }
+
+    /// Records that the learner gives up the current task. A goal that was reached in an earlier attempt keeps its
+    /// points.
+    pub fn record_given_up(&mut self) {
+        self.has_given_up = true;
+        self.update_record(self.at, |record| record.is_given_up = record.solved_by.is_none());
+    }
+
+    /// Begins and ends attempts, and notes the lesson's end. Called whenever the lesson has to wait.
+    pub fn record_attempts(&mut self, now: Stamp) {
+        if !self.interactive {
+            return;
+        }
+
+        let is_learners_attempt = self.jump.is_none() && !self.showing_solution;
+        let is_open = is_learners_attempt && (self.is_awaiting_answer() || self.has_open_task());
+        self.learner.has_worked_on_task |= is_open && self.has_open_task() && self.learner.shells > 0;
+        let open = is_open.then_some(self.at);
+        if open != self.learner.attempt.map(|(step, _)| step) {
+            if let Some((step, since)) = self.learner.attempt {
+                self.update_record(step, |record| record.ms += now.ms_since(since));
+            }
+            if let Some(step) = open {
+                self.update_record(step, |record| record.attempts += 1);
+            }
+            self.learner.attempt = open.map(|step| (step, now));
+        }
+
+        if self.is_over() && self.results.len() == self.steps.len() {
+            self.learner.finished_at.get_or_insert(now);
+        }
+        self.learner.has_reached_last_text |= self.is_at_last_text();
+    }
+
+    fn is_at_last_text(&self) -> bool {
+        let Some([current, later @ ..]) = self.steps.get(self.at..) else {
+            return false;
+        };
+        let is_only_read = matches!(
+            current.kind,
+            StepKind::Say(_) | StepKind::Observe(_) | StepKind::Reveal(_)
+        );
+        is_only_read && !later.iter().any(|step| step.is_text() || step.by_learner)
+    }
+
+    /// Records a command that the learner gave before the lesson's end.
+    pub fn record_command(&mut self, now: Stamp, command: &Command, refused: bool) {
+        if !self.interactive || self.learner.finished_at.is_some() {
+            return;
+        }
+
+        self.learner.has_worked_on_task |= self.has_open_task();
+        if self.learner.commands.len() == COMMANDS_MAX {
+            self.learner.commands_omitted += 1;
+            return;
+        }
+
+        let command = clip_chars(&command.to_string(), COMMAND_CHARS);
+        self.learner.commands.push(LearnerCommand {
+            at_ms: now.0 / 1_000,
+            command,
+            refused,
+        });
+    }
+
+    /// The first step that a jump can't pass in a student's copy, and what it is. Even a solved task is one: a jump
+    /// rebuilds the cluster, and the copy has no solution to run.
+    pub fn jump_limit(&self) -> Option<(usize, &'static str)> {
+        if !self.is_student_copy {
+            return None;
+        }
+
+        let is_answered = |at: usize| {
+            self.learner
+                .steps
+                .get(&at)
+                .is_some_and(|record| record.first_answer.is_some())
+        };
+
+        for (at, step) in self.steps.iter().enumerate() {
+            if matches!(step.kind, StepKind::Task(_)) {
+                return Some((at, "a task"));
+            }
+            if matches!(step.kind, StepKind::Ask(_)) && !is_answered(at) {
+                return Some((at, "an unanswered question"));
+            }
+        }
+        None
+    }
+}

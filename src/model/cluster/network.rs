@@ -1,6 +1,0 @@
-//! Links between servers and clients, their faults and timeouts, and the distances between regions.
-
-mod direct;
-pub mod links;
-pub mod regions;
-pub mod timeouts;
