@@ -240,7 +240,8 @@ impl RecordingIndex {
         let mut frames = self.keyframes.iter().rev().filter(|frame| frame.chunk <= chunk);
         let read = |frame: &Keyframe| {
             let (text, _) = decompress(&frame.compressed).ok()?;
-            Some((frame.chunk, serde_json::from_slice(&text).ok()?))
+            // `from_slice` would generate a second deserializer for the types that messages have too.
+            Some((frame.chunk, serde_json::from_str(str::from_utf8(&text).ok()?).ok()?))
         };
         frames.find_map(read).unwrap_or_default()
     }

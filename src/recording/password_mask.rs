@@ -84,7 +84,8 @@ impl PasswordMask {
                 let has_changed = self.mask_value(&mut value, origin, Context::Data);
                 if has_changed {
                     // If the masked message were invalid, dropping it would be better than leaking the password.
-                    *msg = serde_json::from_value(value).unwrap_or(Msg::Tick);
+                    // `from_value` would generate a second deserializer for every type in a message.
+                    *msg = serde_json::from_str(&value.to_string()).unwrap_or(Msg::Tick);
                 }
                 has_changed
             }
