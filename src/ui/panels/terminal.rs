@@ -94,7 +94,13 @@ impl Terminal {
         let is_down = model
             .node(&self.node)
             .is_some_and(|node| node.is_down() || model.is_starting(node));
-        !lab.shared.is_resetting() && (self.program == Program::Shell || !is_down)
+        !self.waits_for_rebuild(lab) && (self.program == Program::Shell || !is_down)
+    }
+
+    /// Whether its node is being rebuilt. After a jump's reset, a step that the jump repeats may have to add it.
+    pub(crate) fn waits_for_rebuild(&self, lab: &Lab) -> bool {
+        let is_jumping = lab.script().is_some_and(|script| script.jump.is_some());
+        lab.shared.is_resetting() || (is_jumping && lab.group_index_of_node(&self.node).is_none())
     }
 }
 

@@ -484,8 +484,9 @@ impl<S: Screen> Learner<S> {
                 self.terminal.keys(" ");
                 self.terminal.until_no(phrases::TRY_AGAIN);
                 self.terminal.until("the same turn", |screen| {
-                    // Beside a shell, a task only shows its goal.
-                    let is_open = screen.contains(phrases::YOUR_TURN) || screen.contains("○ ");
+                    // Beside a shell, a task only shows its goal. The panels use the same sign during the rebuild.
+                    let lesson = lesson_lines(screen).concat();
+                    let is_open = lesson.contains(phrases::YOUR_TURN) || lesson.contains("○ ");
                     (text_number(screen) == Some(self.text) && is_open).then_some(())
                 });
             }

@@ -79,7 +79,9 @@ fn notes(terminal: &Terminal, lab: &Lab, view: &View) -> Vec<Span<'static>> {
 
     match &terminal.state {
         RunState::Ended(why) => vec![span!(theme.warn; "{why}"), span!(theme.warn; "ended")],
-        RunState::Requested if lab.shared.is_resetting() => vec![span!(theme.warn; "waiting for the new cluster")],
+        RunState::Requested if terminal.waits_for_rebuild(lab) => {
+            vec![span!(theme.warn; "waiting for the new cluster")]
+        }
         RunState::Requested if !terminal.can_start(lab) => vec![
             span!(theme.warn; "psql will connect when {node} is up"),
             span!(theme.warn; "waiting for {node}"),
