@@ -3,18 +3,16 @@
 use replab_cluster::command::{Command, CommandOrigin};
 use replab_cluster::decisions::{Decision, Decisions};
 use replab_cluster::effect::Effect;
-use replab_cluster::failover::{client_failover, downtime, poll_standbys, promotion};
+use replab_cluster::failover::{poll_standbys, promotion};
 use replab_cluster::journal::{EntryKind, JournalEntry};
 use replab_cluster::nodes::{disk, watch};
-use replab_cluster::primaries::{delivery, subscription_status};
 use replab_cluster::state::initial_state;
-use replab_cluster::work::{client_limit, crash, marked_write, read_routing, readers, write_results};
-use replab_cluster::{ModelMut, fault_log, incident, wording};
+use replab_cluster::work::{marked_write, readers, write_results};
+use replab_cluster::{ModelMut, wording};
 use replab_control::commands::effects::inverse;
 use replab_control::commands::routing::{request_command, require_target, resolve_primary};
-use replab_control::commands::{admit, member, requests, trace};
-use replab_control::diagnosis::health::share_badges;
-use replab_data::nodes::sample::{NodeObservation, Observation};
+use replab_control::commands::{admit, member, trace};
+use replab_data::nodes::sample::Observation;
 use replab_data::outcome::{Milestone, OpOutcome, OpOutput};
 use replab_data::tone::Tone;
 use replab_data::work::comparison;
@@ -24,7 +22,9 @@ use replab_lesson::script::Script;
 
 use crate::Lab;
 use crate::messages::{LabConfig, Msg};
+use crate::update::derive::MessageRate;
 
+mod derive;
 mod follow;
 mod log_lines;
 mod observations;
@@ -67,7 +67,7 @@ pub fn apply(lab: &mut Lab, at: Stamp, msg: Msg, recorded: Option<Vec<Decision>>
     if rate == MessageRate::Rare {
         lab.update_lesson_policy();
     }
-    let effects = follow_changes(lab, rate, effects);
+    let effects = derive::follow_changes(lab, rate, effects);
     follow::decide_scores(lab, scores_before);
     lab.update_lesson_policy();
 
@@ -208,82 +208,6 @@ fn pass_to_lesson(lab: &mut Lab, msg: Msg) -> Vec<Effect> {
 fn pass_to_group(lab: &mut Lab, group: usize, msg: Msg) -> Vec<Effect> {
     let Lab { cluster, lesson } = lab;
     cluster.with_group(group, |model| apply_to_group(model, lesson.as_mut(), msg))
-}
-
-fn advance_lesson(lab: &mut Lab) -> Vec<Effect> {
-    // A deferred `why` may have run.
-    if lab.shared.lesson.was_asked_why {
-        lab.update_lesson_policy();
-    }
-    let lesson = lab.lesson.as_mut();
-    lesson.map_or_default(|lesson| playing::advance_lesson(lesson, &mut lab.cluster))
-}
-
-/// How often messages of a kind arrive. The more often, the less is derived after each; the next tick makes up for it.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum MessageRate {
-    Writes,
-    Samples,
-    Tick,
-    Rare,
-}
-
-impl MessageRate {
-    fn of(msg: &Msg) -> Self {
-        let is_sample = matches!(msg, Msg::Observed(Observation::Node(_, NodeObservation::Sample(_))));
-        if matches!(msg, Msg::Tried(_) | Msg::Wrote(_) | Msg::Of(..)) {
-            Self::Writes
-        } else if is_sample || matches!(msg, Msg::Pulse(_) | Msg::Reads(_)) {
-            Self::Samples
-        } else if matches!(msg, Msg::Tick) {
-            Self::Tick
-        } else {
-            Self::Rare
-        }
-    }
-}
-
-/// Derives what follows from a message, and adds that work to the message's own.
-fn follow_changes(lab: &mut Lab, rate: MessageRate, mut effects: Vec<Effect>) -> Vec<Effect> {
-    if rate != MessageRate::Writes {
-        lab.share_node_faults();
-        subscription_status::refresh_subscriptions(lab);
-        delivery::follow_deliveries(lab);
-        effects.extend(lab.for_each_group(|model| {
-            let command = subscription_status::repoint_subscriptions(model);
-            command.map_or_else(Vec::new, |command| requests::run_lab_issued_command(model, command))
-        }));
-        effects.extend(client_failover::update_client_destinations(lab));
-        effects.extend(client_limit::limit_clients(lab));
-        effects.extend(lab.for_each_group(read_routing::route_reads));
-        effects.extend(marked_write::follow(lab));
-        effects.extend(lab.shared.check_rows());
-        effects.extend(lab.for_each_group(crash::follow_crash));
-    }
-
-    if rate == MessageRate::Tick {
-        share_badges(lab);
-        lab.shared.drop_outdated_conflict_row();
-    }
-
-    lab.close_dead_sessions();
-    effects.extend(lab.for_each_group(requests::resume_deferred));
-    if matches!(rate, MessageRate::Tick | MessageRate::Rare) {
-        for group in 0..lab.group_count() {
-            incident::record_changes(&mut lab.nth_mut(group));
-        }
-    }
-
-    effects.extend(advance_lesson(lab));
-    follow::follow_remaining_decisions(lab);
-    lab.for_each_group(|model| {
-        fault_log::record_faults(model);
-        downtime::update_downtime(model);
-        Vec::new()
-    });
-    client_failover::adapt_writer_plans(lab, &mut effects);
-    disk::pause_writer_if_disk_low(lab, &mut effects);
-    effects
 }
 
 /// Starts a command, or logs why it is refused.

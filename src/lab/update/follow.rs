@@ -9,7 +9,7 @@ use replab_control::commands::requests;
 use replab_lesson::playing;
 
 use crate::Lab;
-use crate::update::advance_lesson;
+use crate::update::derive::advance_lesson;
 
 type Scores = BTreeMap<usize, StepRecord>;
 
