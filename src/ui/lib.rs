@@ -11,7 +11,7 @@ use replab_lab::{Lab, LabModel};
 use replab_lesson::script::HighlightTarget;
 
 use crate::panels::{
-    commits, comparison, console, graphs, journal, lesson, patroni, reads, replication, rule_text, slots, timeline,
+    commits, comparison, console, graphs, journal, lesson, patroni, reads, replication, rule, slots, timeline,
     topology, trace, transcript, watch, writes,
 };
 use crate::screen::layout::{self, MIN_SIZE};
@@ -196,7 +196,7 @@ fn draw_panel(buf: &mut Buffer, pane: &Pane, lab: &Lab, view: &View) -> Shortfal
         Panel::Rows => return watch::render(buf, area, lab, view),
         Panel::Replication => return replication::render(buf, pane, model, view),
         Panel::Commits => return commits::render(buf, area, model, view),
-        Panel::Words => return rule_text::render(buf, area, model, view),
+        Panel::Rule => return rule::render(buf, area, model, view),
         Panel::Lesson => return lesson::render(buf, area, model, view),
         Panel::Trace => return trace::render(buf, area, model, view),
         Panel::Writes => return writes::render(buf, area, model, view),

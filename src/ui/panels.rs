@@ -28,7 +28,7 @@ pub mod lesson;
 pub(crate) mod patroni;
 pub(crate) mod reads;
 pub(crate) mod replication;
-pub(crate) mod rule_text;
+pub mod rule;
 pub(crate) mod shop;
 pub(crate) mod slots;
 pub(crate) mod subscriptions;

@@ -47,7 +47,7 @@ pub enum Panel {
     /// The commits that wait.
     Commits,
     /// The synchronous rule in words.
-    Words,
+    Rule,
     /// Tried and acknowledged writes.
     Writes,
     /// How stale reads are.
@@ -83,7 +83,7 @@ impl Panel {
         Self::Replication,
         Self::Patroni,
         Self::Commits,
-        Self::Words,
+        Self::Rule,
         Self::Writes,
         Self::Reads,
         Self::Rows,
@@ -139,7 +139,7 @@ impl Panel {
             ScreenPart::Replication => Self::Replication,
             ScreenPart::Patroni => Self::Patroni,
             ScreenPart::Waiting => Self::Commits,
-            ScreenPart::Rule => Self::Words,
+            ScreenPart::Rule => Self::Rule,
             ScreenPart::Writes => Self::Writes,
             ScreenPart::Reads => Self::Reads,
             ScreenPart::Rows => Self::Rows,
@@ -167,7 +167,7 @@ impl Panel {
     pub fn tab_label(self) -> &'static str {
         match self {
             Self::Commits => "Waiting",
-            Self::Words => "Words",
+            Self::Rule => "Words",
             Self::Trace => "Trace",
             Self::Latency => "Latency",
             Self::Throughput => "Rate",
@@ -182,7 +182,7 @@ impl Panel {
             Self::Replication => "Replication",
             Self::Patroni => "Patroni",
             Self::Commits => "Commits waiting",
-            Self::Words => "In words",
+            Self::Rule => "In words",
             Self::Writes => "Writes",
             Self::Reads => "Reads",
             Self::Rows => "Rows",

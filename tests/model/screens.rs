@@ -520,7 +520,7 @@ proptest! {
     #[test]
     fn any_size_renders(width in 1u16..=220, height in 1u16..=60, window in 0usize..20, which in 0usize..20, focus in 0usize..11, zoom: bool, scroll in 0usize..300) {
         use Panel as P;
-        let panels = [P::Cluster, P::Replication, P::Commits, P::Words, P::Writes, P::Timeline, P::Lag, P::Latency, P::Throughput, P::Journal, P::Lesson];
+        let panels = [P::Cluster, P::Replication, P::Commits, P::Rule, P::Writes, P::Timeline, P::Lag, P::Latency, P::Throughput, P::Journal, P::Lesson];
         let mut view = View { zoom, glyphs: if zoom { Glyphs::Ascii } else { Glyphs::All }, journal: Some(scroll), ..view() };
         view.focus_on(panels[focus]);
         view.scroll.insert(panels[focus], scroll);

@@ -16,7 +16,7 @@ use replab_data::terms::CommitLevel;
 use replab_lab::LabModel;
 
 use crate::panels::lesson::mentions::Mentions;
-use crate::panels::{detection, rule_text};
+use crate::panels::{detection, rule};
 use crate::text::{metrics, prose};
 use crate::theme::Theme;
 use crate::view::{Panel, View};
@@ -33,7 +33,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: LabModel, view: &View)
         .group_name
         .as_ref()
         .map_or(String::new(), |group| format!(" in {group}"));
-    let server = rule_text::serving_primary_if_ambiguous(model).map_or(String::new(), |server| format!(" on {server}"));
+    let server = rule::serving_primary_if_ambiguous(model).map_or(String::new(), |server| format!(" on {server}"));
     let mut title = line![format!("Commits waiting{group}{server}")];
     if !waits.is_empty() {
         title.extend([Span::raw(": "), span!(theme.warn; "{}", waits.len())]);

@@ -11,7 +11,7 @@ use replab_lab::LabModel;
 
 use crate::input::bindings::instructions::requested_in_window;
 use crate::input::keys::Key;
-use crate::panels::rule_text;
+use crate::panels::rule;
 use crate::text::prose;
 use crate::theme::Theme;
 use crate::view::{View, Window, WindowOutcome};
@@ -172,8 +172,7 @@ impl Window for RuleWindow {
     fn draw(&self, buf: &mut Buffer, model: LabModel, view: &View) {
         let theme = &view.theme;
         let foot = "↑↓ line   ←→ change   Space marks   [ and ] reorder   Enter applies   Esc";
-        let whose =
-            rule_text::serving_primary_if_ambiguous(model).map_or(String::new(), |server| format!(" of {server}"));
+        let whose = rule::serving_primary_if_ambiguous(model).map_or(String::new(), |server| format!(" of {server}"));
         let title = format!("Synchronous rule{whose}");
         let inner = draw_window_frame(buf, (84, self.names.len() as u16 + 13), &title, foot, theme);
 

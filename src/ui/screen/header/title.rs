@@ -10,7 +10,7 @@ use replab_data::durations::format_elapsed;
 use replab_data::terms::CommitLevel;
 use replab_lab::LabModel;
 
-use crate::panels::rule_text;
+use crate::panels::rule;
 use crate::text::prose;
 use crate::theme::{ColourMode, Theme};
 use crate::view::{Medium, View};
@@ -189,7 +189,7 @@ fn sync_rule_label(model: LabModel, theme: &Theme) -> (String, &'static str, Sty
     let stale_note = if is_fresh { "" } else { " (last known)" };
     let server = match model.group_name {
         Some(_) => model.write_target_name(),
-        None => rule_text::serving_primary_if_ambiguous(model),
+        None => rule::serving_primary_if_ambiguous(model),
     };
     let prefix = server.map_or(String::new(), |server| format!("{server}: "));
 

@@ -18,7 +18,7 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: LabModel, view: &View)
         .group_name
         .as_ref()
         .map_or("In words".to_owned(), |group| format!("Rule of {group}"));
-    let inner = widgets::draw_panel_frame(buf, area, title, view.focus == Panel::Words, &view.theme);
+    let inner = widgets::draw_panel_frame(buf, area, title, view.focus == Panel::Rule, &view.theme);
 
     let beat = if model.heartbeat {
         "heartbeat every 100 ms"
@@ -41,10 +41,10 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: LabModel, view: &View)
     let words = model.describe_commit_wait();
     let wrapped = prose::wrap(&without_answer(model, words), Style::new(), usize::from(inner.width));
     let hidden = wrapped.len().saturating_sub(inner.height.into());
-    let shown = wrapped.into_iter().skip(view.scroll_offset(Panel::Words).min(hidden));
+    let shown = wrapped.into_iter().skip(view.scroll_offset(Panel::Rule).min(hidden));
     let offer = match view.focus {
         _ if !view.medium.has_keys() => "",
-        Panel::Words => "↓ shows more",
+        Panel::Rule => "↓ shows more",
         _ => "more: Tab here, then ↓",
     };
     widgets::draw_text_or_offer(buf, inner, shown.collect(), offer);
