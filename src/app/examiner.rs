@@ -12,6 +12,7 @@ use replab_data::durations::format_micros;
 use replab_data::text::count_with_noun;
 use replab_data::work::exam::{Grade, Trial};
 use replab_data::{NodeName, escape_control_chars};
+use replab_exam::audit::sql::TEMPLATE_DATABASE;
 use replab_exam::evidence::Evidence;
 use replab_exam::{TrialReport, WriteEffect};
 use replab_lab::Lab;
@@ -140,9 +141,7 @@ async fn start_examiner<'a>(cluster: &'a LabHandle, options: &'a ExamOptions) ->
     let mut addresses = ExamAddresses::open(cluster).await?;
     addresses.variables.extend(environment::user_options());
     prepare_grants_and_schema(cluster, options.schema.as_ref()).await?;
-    cluster
-        .install_audit(&[sql::DATABASE, sql::audit::TEMPLATE_DATABASE])
-        .await?;
+    cluster.install_audit(&[sql::DATABASE, TEMPLATE_DATABASE]).await?;
 
     let args = &options.args;
     let mut examiner = Examiner::start(cluster, addresses, &args.argv, args.limits, Some(&options.output))?;

@@ -10,10 +10,14 @@ use replab_data::work::exam::{DEFAULT_TRIAL_COUNT, Grade, TRIALS, Trial};
 use serde::{Deserialize, Serialize};
 
 mod activities;
+pub mod audit;
 pub mod changes;
 pub mod commits;
+pub mod conversation;
 pub mod evidence;
+pub mod report;
 mod stalled;
+pub mod tap;
 
 /// The trials of a seed in their order, each with the pause before it in milliseconds. A non-empty `only` selects a
 /// subset.

@@ -21,7 +21,7 @@ const MAX_UNREAD_NOTICES: usize = 128;
 
 /// A logged-in client. Dropping it ends the connection.
 #[derive(Debug)]
-pub(super) struct PgConnection {
+pub struct PgConnection {
     /// Drives the connection. It ends at the first error: a call then fails instead of hanging
     /// (docs/development/decisions/05-durability-guarantees.md).
     pub(super) task: AbortOnDropHandle<()>,
@@ -32,7 +32,7 @@ pub(super) struct PgConnection {
 
 /// Why there is no connection.
 #[derive(Debug)]
-pub(super) enum ConnectError {
+pub enum ConnectError {
     /// Nothing accepts connections there.
     Unreachable(Error),
     /// The server refused the log-in, or ended the connection.
@@ -41,7 +41,7 @@ pub(super) enum ConnectError {
 
 impl PgConnection {
     /// Connects and logs in. The future is boxed, so that the driver is compiled only in this crate, which is optimised.
-    pub(super) fn open<'a>(
+    pub fn open<'a>(
         address: SocketAddr,
         login: (&'a str, &'a Secret),
         database: &'a str,

@@ -232,7 +232,7 @@ impl Control {
 
     /// Logs in with the first password that works. A standby may replay the change of password at any moment: the one
     /// that worked last may be refused now, and the first is tried again at the end.
-    pub(super) async fn try_passwords<T, F>(&self, log_in: impl Fn(Secret) -> F) -> Result<T, ControlError>
+    pub async fn try_passwords<T, F>(&self, log_in: impl Fn(Secret) -> F) -> Result<T, ControlError>
     where
         F: Future<Output = Result<T, ControlError>>,
     {

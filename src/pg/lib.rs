@@ -2,15 +2,13 @@
 //! protocol.
 
 pub mod archive;
-pub mod audit;
 pub mod classify;
 pub mod conf;
 mod config_files;
-mod connect;
+pub mod connect;
 pub mod conninfo;
 pub mod console;
 pub mod control;
-pub mod conversation;
 pub mod driver;
 pub mod files;
 pub mod framing;
@@ -25,6 +23,7 @@ pub mod restore;
 pub mod script;
 pub mod secret;
 pub mod sql;
+pub mod startup_message;
 pub mod traced_commit;
 pub mod trial_restore;
 pub mod versions;

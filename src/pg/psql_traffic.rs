@@ -10,9 +10,9 @@ use replab_data::sql::on_one_line;
 use crate::classify::Frame;
 use crate::console::QueryLimits;
 use crate::console::answer::AnswerReader;
-use crate::conversation::{database_of_startup_message, split_c_string, startup_parameter};
 use crate::framing::Framer;
 use crate::sql::{self, learner};
+use crate::startup_message::{database_of_startup_message, split_c_string, startup_parameter};
 use crate::wire::backend_pid;
 
 /// A longer statement runs, but only its length is reported.

@@ -8,7 +8,6 @@ use super::quote::{ident, literal};
 
 pub mod application;
 pub mod archive;
-pub mod audit;
 pub mod compare;
 pub mod constraints;
 pub mod ddl;
@@ -134,7 +133,7 @@ pub fn set_message_language(language: &str) -> String {
 /// parallel workers: the statements are small, and compiling them would cost more than running them. These aren't
 /// startup options, which would appear where [`LOADED_SETTINGS`] looks for the server's own.
 /// `transaction_timeout` exists from version 17 on.
-pub(super) const SESSION: &str = "\
+pub const SESSION: &str = "\
 SET synchronous_commit = local; SET statement_timeout = '60s'; SET lock_timeout = '5s'; \
 SET idle_in_transaction_session_timeout = '60s'; SET search_path = pg_catalog, pg_temp; SET jit = off; SET max_parallel_workers_per_gather = 0; \
 SET client_min_messages = warning; SET datestyle = iso; SET default_transaction_read_only = off; \

@@ -96,7 +96,7 @@ pub(super) async fn wait_for_connection_expiry(faults: &watch::Sender<RelayFault
 }
 
 /// Closes with a reset, so that the other side doesn't take it for a normal end.
-pub(super) fn close_with_reset(stream: TcpStream) {
+pub fn close_with_reset(stream: TcpStream) {
     // A connection that is already broken needs no reset.
     let _ = stream.set_zero_linger();
 }

@@ -23,9 +23,9 @@
 mod count;
 mod delay;
 mod dial;
-mod faults;
+pub mod faults;
 pub mod helper;
-mod listener;
+pub mod listener;
 pub mod packet_drop;
 mod protocol;
 pub mod proxy;
@@ -33,7 +33,6 @@ pub mod psql;
 mod pump;
 pub mod sockets;
 mod streams;
-pub mod tap;
 mod throttle;
 mod trace;
 

@@ -208,7 +208,7 @@ impl ListenAddress {
 }
 
 /// Listens at an address and owns the connection tasks, which end when it is dropped.
-pub(super) struct Listener {
+pub struct Listener {
     listen_address: ListenAddress,
     /// None while closed.
     open: Option<TcpListener>,
@@ -218,7 +218,7 @@ pub(super) struct Listener {
 }
 
 impl Listener {
-    pub(super) fn bind(mut listen_address: ListenAddress) -> io::Result<Self> {
+    pub fn bind(mut listen_address: ListenAddress) -> io::Result<Self> {
         let open = listen(listen_address)?;
         listen_address.at = open.local_addr()?;
         let reservation = if listen_address.reserves_port() {
@@ -235,7 +235,7 @@ impl Listener {
         })
     }
 
-    pub(super) fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         self.listen_address.at
     }
 
@@ -244,12 +244,12 @@ impl Listener {
     }
 
     /// From now on the system refuses new connections.
-    pub(super) fn close(&mut self) {
+    pub fn close(&mut self) {
         self.open = None;
     }
 
     /// Listens again if it was closed.
-    pub(super) async fn reopen(&mut self) -> &TcpListener {
+    pub async fn reopen(&mut self) -> &TcpListener {
         loop {
             let listener = match self.open.take() {
                 Some(open) => Ok(open),
@@ -264,10 +264,7 @@ impl Listener {
     }
 
     /// Runs `handle` for each new connection, forever. Cancel-safe: open connections continue.
-    pub(super) async fn accept_forever<F: Future<Output = ()> + Send + 'static>(
-        &mut self,
-        handle: impl Fn(TcpStream) -> F,
-    ) {
+    pub async fn accept_forever<F: Future<Output = ()> + Send + 'static>(&mut self, handle: impl Fn(TcpStream) -> F) {
         self.reopen().await;
         while let Some(open) = &self.open {
             tokio::select! {

@@ -13,7 +13,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Starts or stops dropping all packets that reach a socket.
 #[cfg(target_os = "linux")]
-pub(crate) fn set_dropping(socket: &impl AsFd, drops: bool) -> io::Result<()> {
+pub fn set_dropping(socket: &impl AsFd, drops: bool) -> io::Result<()> {
     use nix::{libc, setsockopt_impl, sockopt_impl};
     sockopt_impl!(MinTtl, SetOnly, libc::IPPROTO_IP, libc::IP_MINTTL, libc::c_int);
 

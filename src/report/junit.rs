@@ -8,14 +8,14 @@ use super::chaos::ChaosReport;
 use super::markup::{Attribute, Markup};
 use super::sections::format_stamp;
 
-pub(super) enum TestStatus {
+pub enum TestStatus {
     Passed,
     Skipped(String),
     Failed { message: String, details: String },
     Error(String),
 }
 
-pub(super) struct JunitCase {
+pub struct JunitCase {
     name: String,
     pub seconds: f64,
     status: TestStatus,
@@ -24,7 +24,7 @@ pub(super) struct JunitCase {
 }
 
 impl JunitCase {
-    pub(super) fn new(name: impl Into<String>, ms: u64, status: TestStatus) -> Self {
+    pub fn new(name: impl Into<String>, ms: u64, status: TestStatus) -> Self {
         Self {
             name: name.into(),
             seconds: ms as f64 / 1e3,
@@ -57,7 +57,7 @@ pub(super) fn render_xml(report: &Report, lab: &Lab) -> String {
 }
 
 /// Starts a page with a suite and its cases. The suite's element stays open, so that the caller can add its output.
-pub(super) fn start_suite(suite: &str, cases: &[JunitCase], seconds: f64, properties: &[(&str, String)]) -> Markup {
+pub fn start_suite(suite: &str, cases: &[JunitCase], seconds: f64, properties: &[(&str, String)]) -> Markup {
     let count = |is_counted: fn(&TestStatus) -> bool| cases.iter().filter(|case| is_counted(&case.status)).count();
     let mut page = Markup::with_prologue("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
 

@@ -6,7 +6,7 @@ use replab_scenario::markdown::events;
 use crate::markup::printable_chars;
 use crate::sections::ReportDocument;
 
-pub(super) fn render_page(document: &ReportDocument) -> String {
+pub fn render_page(document: &ReportDocument) -> String {
     let mut text = format!("# {}\n\n", escape_to_one_line(&document.title));
     for (_, verdict) in document.learner.iter().chain([&document.verdict]) {
         text.push_str(&format!("**{}**\n\n", escape_to_one_line(verdict)));

@@ -10,11 +10,11 @@ use replab_cluster::work::verdict::{Verdict, Verification};
 use replab_data::Stamp;
 use replab_data::nodes::sample::LogLine;
 use replab_data::tone::Tone;
+use replab_exam::report::render_exam_report;
 use replab_exam::{ExamReport, TrialReport};
 use replab_lab::Lab;
 use replab_lesson::script::{QuizQuestion, Script, Step, StepKind, StepResult};
 use replab_report::chaos::{ActionReport, ChaosReport, RoundReport};
-use replab_report::exam::render_exam_report;
 use replab_report::{EXTENSIONS, Report, ReportFormat};
 use roxmltree::{Document, Node, ParsingOptions};
 

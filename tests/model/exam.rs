@@ -8,9 +8,9 @@ use replab_control::commands::admit::check_admission;
 use replab_data::work::exam::{DEFAULT_TRIAL_COUNT, Grade, TRIALS, Trial};
 use replab_exam::changes::{Operation, RowChanges};
 use replab_exam::commits::{Answer, History, SentTransaction};
+use replab_exam::conversation::ProtocolTracker;
 use replab_exam::evidence::{Evidence, Takeover};
 use replab_exam::{Transaction, TrialReport, WireEvent, WriteEffect, WriteStatement, plan_trials_with_pauses};
-use replab_pg::conversation::ProtocolTracker;
 
 /// The notices of the exam's triggers: a statement has inserted into t, and its transaction commits.
 const WROTE: &str = "<NCRL001\0M7/1 3 p t\0Dlab\0";

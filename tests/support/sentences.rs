@@ -66,7 +66,7 @@ pub fn assert_no_silent_cut(lab: &Lab) {
         let screen = picture(
             lab,
             &View {
-                focus: Panel::Words,
+                focus: Panel::Rule,
                 size,
                 ..view()
             },

@@ -5,9 +5,9 @@ use std::io;
 use color_eyre::eyre::{Result, WrapErr as _};
 use replab_data::nodes::topology::Topology;
 use replab_data::work::exam::{Grade, Trial};
+use replab_exam::report::{HEAD, render_exam_report, summary, trial_row_cells};
 use replab_exam::{ExamReport, TrialReport, plan_trials_with_pauses};
 use replab_report::ReportFormat;
-use replab_report::exam::{HEAD, render_exam_report, summary, trial_row_cells};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 

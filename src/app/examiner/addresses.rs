@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use replab_cluster::{LabStage, Node};
 use replab_data::NodeName;
+use replab_exam::tap::{PRIMARY, STANDBY, Taps};
 use replab_lab::Lab;
 use replab_pg::sql::{DATABASE, LESSON_ROLE};
-use replab_relay::tap::{PRIMARY, STANDBY, Taps};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::cluster::{LabHandle, all_nodes, standbys_of};

@@ -6,9 +6,9 @@ use replab_cluster::Node;
 use replab_data::text::count_with_noun;
 use replab_data::{NodeName, escape_control_chars};
 use replab_exam::TrialReport;
+use replab_exam::audit::Audit;
 use replab_exam::changes::{RowChanges, is_column_name};
 use replab_exam::commits::History;
-use replab_pg::audit::Audit;
 use replab_pg::{Privileges, QueryLimits, ServerMessage, sql};
 use replab_scenario::regular_file;
 

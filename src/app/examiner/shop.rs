@@ -8,8 +8,8 @@ use replab_data::event::Event;
 use replab_data::work::exam::{Grade, Trial};
 use replab_data::work::shop::ShopActivity;
 use replab_exam::TrialReport;
+use replab_exam::tap::PRIMARY;
 use replab_pg::sql::DATABASE;
-use replab_relay::tap::PRIMARY;
 use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep};
 

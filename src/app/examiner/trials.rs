@@ -8,7 +8,7 @@
 //! 2. In this file, inject the fault in `inject_trial_fault`, and make sure that `repair_cluster`
 //!    undoes it. `TrialRoles::assign_for_trial` chooses the next primary, or says why the trial can't run.
 //! 3. In `await_fault_point`, choose the point in the protocol at which the fault starts, using a `Trap` from
-//!    `src/relay/tap.rs`.
+//!    `src/exam/tap.rs`.
 //! 4. `src/exam/evidence.rs` evaluates the application's recovery, and `src/exam/commits.rs` what it committed. Add the
 //!    suggested fix there.
 //! 5. Test it in `tests/model/exam.rs` and `tests/e2e/exam.rs`. Add it to `docs/applications/exam.md`, and to `TRIALS`
@@ -27,9 +27,9 @@ use replab_data::work::exam::Trial;
 use replab_exam::WriteEffect;
 use replab_exam::changes::RowChanges;
 use replab_exam::evidence::{Evidence, Takeover};
+use replab_exam::tap::{PRIMARY, Trap};
 use replab_lab::{Lab, LabModel};
 use replab_pg::sql;
-use replab_relay::tap::{PRIMARY, Trap};
 use tokio::time::{sleep, timeout};
 
 use super::cluster::{find_node, sql_command, standbys_of};

@@ -97,7 +97,7 @@ impl From<ControlError> for ErrorReport {
 }
 
 impl ControlError {
-    pub(crate) fn from_connect_error(address: SocketAddr, why: ConnectError) -> Self {
+    pub fn from_connect_error(address: SocketAddr, why: ConnectError) -> Self {
         match why {
             ConnectError::Unreachable(error) => Self::Connect(address, describe_error(&error)),
             ConnectError::Refused(error) => Self::from(error).while_connecting(address),

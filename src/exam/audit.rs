@@ -1,14 +1,16 @@
-//! Installs, reads and removes the audit table of an exam, whose SQL is in [`sql::audit`].
+//! Installs, reads and removes the audit table of an exam, whose SQL is in [`sql`].
+
+pub mod sql;
 
 use std::time::Duration;
 
-use replab_exam::changes::{Operation, RowChanges};
+use replab_pg::connect::PgConnection;
+use replab_pg::control::{Control, ControlError};
+use replab_pg::sql::{CONTROL_ROLE, SESSION};
 use tokio_postgres::Row;
 use tokio_postgres::types::ToSql;
 
-use super::connect::PgConnection;
-use super::control::{Control, ControlError};
-use super::sql::{self, audit};
+use crate::changes::{Operation, RowChanges};
 
 /// The time for logging in and running one request.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,28 +26,28 @@ pub struct Audit<'a> {
 impl Audit<'_> {
     /// Starts to record the changes of all tables. Earlier records are dropped.
     pub async fn install(&self) -> Result<(), ControlError> {
-        self.execute(&audit::install()).await
+        self.execute(&sql::install()).await
     }
 
     /// Leaves the database as it was before [`Self::install`].
     pub async fn remove(&self) -> Result<(), ControlError> {
-        self.execute(&audit::remove()).await
+        self.execute(&sql::remove()).await
     }
 
     /// Whether changes are recorded in this database.
     pub async fn is_installed(&self) -> Result<bool, ControlError> {
-        Ok(!self.query(audit::IS_INSTALLED, &[]).await?.is_empty())
+        Ok(!self.query(sql::IS_INSTALLED, &[]).await?.is_empty())
     }
 
     /// The table and the name of each column whose changes are recorded.
     pub async fn columns(&self) -> Result<Vec<(String, String)>, ControlError> {
-        let rows = self.query(audit::COLUMNS, &[]).await?;
+        let rows = self.query(sql::COLUMNS, &[]).await?;
         rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
     }
 
     /// Waits until the server's subscribers have its changes, for 10 s at most.
     pub async fn wait_for_subscribers(&self) -> Result<(), ControlError> {
-        self.execute(audit::WAIT_FOR_SUBSCRIBERS).await
+        self.execute(sql::WAIT_FOR_SUBSCRIBERS).await
     }
 
     /// What the statements with these IDs have committed on this server, in order.
@@ -69,7 +71,7 @@ impl Audit<'_> {
             })
         };
 
-        let rows = self.query(audit::CHANGES, &[&statements]).await?;
+        let rows = self.query(sql::CHANGES, &[&statements]).await?;
         rows.iter().map(read).collect()
     }
 
@@ -90,12 +92,12 @@ impl Audit<'_> {
     async fn connect(&self) -> Result<PgConnection, ControlError> {
         let address = self.server.address();
         let log_in = |password| async move {
-            PgConnection::open(address, (sql::CONTROL_ROLE, &password), self.database, "replab exam")
+            PgConnection::open(address, (CONTROL_ROLE, &password), self.database, "replab exam")
                 .await
                 .map_err(|why| ControlError::from_connect_error(address, why))
         };
         let client = self.server.try_passwords(log_in).await?;
-        client.batch_execute(sql::SESSION).await?;
+        client.batch_execute(SESSION).await?;
         Ok(client)
     }
 }

@@ -1,25 +1,21 @@
 //! Follows the traffic between an application and a server (manual, "Message Flow"), and reports its transactions,
 //! reads and errors.
 //!
-//! The notices of the exam's [triggers](super::sql::audit) say which statements write and when they commit. They are
+//! The notices of the exam's [triggers](crate::audit::sql) say which statements write and when they commit. They are
 //! removed from the server's responses, and everything else passes unchanged.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{DefaultHasher, Hasher as _};
 
-use replab_exam::{Transaction, WireEvent, WriteEffect, WriteStatement};
+use replab_pg::classify::parse_error_fields;
+use replab_pg::framing::Framer;
+use replab_pg::startup_message::{CANCEL, ENCRYPTION, database_of_startup_message, split_c_string};
 use statement::Statement;
 
-use crate::classify::parse_error_fields;
-use crate::framing::Framer;
-use crate::sql::audit;
+use crate::audit::sql;
+use crate::{Transaction, WireEvent, WriteEffect, WriteStatement};
 
 mod statement;
-
-/// The codes of `SSLRequest` and `GSSENCRequest`.
-pub const ENCRYPTION: [u32; 2] = [80_877_103, 80_877_104];
-/// The code of `CancelRequest`.
-pub const CANCEL: u32 = 80_877_102;
 /// The first byte of a TLS handshake, with which `sslnegotiation=direct` begins.
 const HANDSHAKE: u8 = 0x16;
 
@@ -63,14 +59,6 @@ enum Request {
     Execute,
     /// Anything else that ends with `ReadyForQuery`.
     Sync,
-}
-
-/// A string that ends with a zero, and what follows it.
-pub(crate) fn split_c_string(bytes: &[u8]) -> (&[u8], &[u8]) {
-    match bytes.iter().position(|byte| *byte == 0) {
-        Some(end) => (&bytes[..end], &bytes[end + 1..]),
-        None => (bytes, &[]),
-    }
 }
 
 impl ProtocolTracker {
@@ -235,12 +223,12 @@ impl ProtocolTracker {
     fn on_trigger_notice(&mut self, body: &[u8], events: &mut Vec<WireEvent>) -> bool {
         let notice = parse_error_fields(body);
         match notice.code.as_str() {
-            audit::WROTE => self.record_write(&notice.message, notice.detail.unwrap_or_default()),
-            audit::COMMITS => {
+            sql::WROTE => self.record_write(&notice.message, notice.detail.unwrap_or_default()),
+            sql::COMMITS => {
                 self.announced = merge(self.announced.take(), self.open.take());
                 self.ends_with_commit_notice = true;
             }
-            audit::ALTERED => events.push(WireEvent::Altered),
+            sql::ALTERED => events.push(WireEvent::Altered),
             _ => return false,
         }
         true
@@ -371,19 +359,6 @@ fn add_table(tables: &mut Vec<String>, table: &str) {
     if tables.iter().all(|known| known != table) {
         tables.push(table.to_owned());
     }
-}
-
-/// A startup message has pairs of a name and a value. The database defaults to the user's name.
-pub(crate) fn database_of_startup_message(body: &[u8]) -> String {
-    let database = startup_parameter(body, "database").or_else(|| startup_parameter(body, "user"));
-    database.unwrap_or_default()
-}
-
-pub(crate) fn startup_parameter(body: &[u8], name: &str) -> Option<String> {
-    let words: Vec<&[u8]> = body.split(|byte| *byte == 0).collect();
-    let (pairs, _) = words.as_chunks::<2>();
-    let [_, value] = pairs.iter().find(|pair| pair[0] == name.as_bytes())?;
-    Some(String::from_utf8_lossy(value).into_owned())
 }
 
 /// Combines the writes of two transactions. A request may commit several times, as a procedure can, and the client gets

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use replab_data::escape_control_chars;
 use replab_data::sql::{self, TokenKind};
 use replab_data::text::{clip_chars, joined};
-use replab_exam::{WireEvent, hash};
+
+use crate::{WireEvent, hash};
 
 /// How many characters of a statement a report shows.
 const SHOWN_CHARS: usize = 90;

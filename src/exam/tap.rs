@@ -15,18 +15,18 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use replab_data::{NodeName, lock_ignoring_poison};
-use replab_exam::evidence::Evidence;
-use replab_exam::{WireEvent, WriteEffect};
-use replab_pg::conversation::ProtocolTracker;
+use replab_relay::listener::{ListenAddress, Listener};
+use replab_relay::sockets::{self, SocketEntry};
+use replab_relay::{faults, packet_drop};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::listener::{ListenAddress, Listener};
-use super::sockets::{self, SocketEntry};
-use super::{faults, packet_drop};
+use crate::conversation::ProtocolTracker;
+use crate::evidence::Evidence;
+use crate::{WireEvent, WriteEffect};
 
 /// The tap that leads to a standby. A tap has the name of its environment variable.
 pub const STANDBY: &str = "REPLAB_STANDBY";
@@ -368,8 +368,8 @@ impl TapConnection {
 mod tests {
     use std::io::Write as _;
 
+    use crate::evidence::Takeover;
     use replab_data::work::exam::Trial;
-    use replab_exam::evidence::Takeover;
 
     use super::*;
 

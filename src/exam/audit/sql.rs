@@ -6,10 +6,10 @@
 //! current statement writes. No function uses a sequence, which would change the application's `lastval()`. Only the
 //! one that creates triggers is SECURITY DEFINER: it runs no code of the application.
 
-use replab_exam::changes::MAX_RECORDED_ROWS;
+use crate::changes::MAX_RECORDED_ROWS;
 
 /// The SQLSTATE of the notice that a statement has written. Its message is the statement's ID, the rank of its
-/// [`WriteEffect`](replab_exam::WriteEffect), the table's `relpersistence` and its name; its detail is the database.
+/// [`WriteEffect`](crate::WriteEffect), the table's `relpersistence` and its name; its detail is the database.
 pub const WROTE: &str = "RL001";
 /// The SQLSTATE of the notice that a transaction which has written is about to commit, or has run
 /// `SET CONSTRAINTS ALL IMMEDIATE`.

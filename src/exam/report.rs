@@ -3,11 +3,11 @@
 use replab_data::durations::format_seconds;
 use replab_data::tone::Tone;
 use replab_data::work::exam::Grade;
-use replab_exam::{ExamReport, TrialReport};
+use replab_report::junit::{self, JunitCase, TestStatus};
+use replab_report::sections::{ReportDocument, ReportRow, section};
+use replab_report::{ReportFormat, html, markdown};
 
-use super::junit::{self, JunitCase, TestStatus};
-use super::sections::{ReportDocument, ReportRow, section};
-use super::{ReportFormat, html, markdown};
+use crate::{ExamReport, TrialReport};
 
 /// The heads of the columns of [`trial_row_cells`].
 pub const HEAD: [&str; 5] = ["trial", "result", "outage", "recovery time", "errors"];
