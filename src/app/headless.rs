@@ -62,7 +62,7 @@ pub struct RunMode {
 
 impl RunMode {
     /// Builds the mode from the command line. Without a terminal it is headless.
-    pub fn from_args(common: &GlobalOptions, headless: bool) -> Self {
+    pub(crate) fn from_args(common: &GlobalOptions, headless: bool) -> Self {
         let headless = headless || common.json || !super::is_interactive_terminal();
         Self {
             quiet: common.quiet,
@@ -114,7 +114,7 @@ pub async fn run_lab_to_end(mut session: LabSession, mode: &RunMode, shutdown: &
 }
 
 /// The exit code of a finished run.
-pub fn exit_code(report: &Report) -> u8 {
+pub(crate) fn exit_code(report: &Report) -> u8 {
     if report.error.is_some() {
         exit::ENGINE
     } else if report.is_success() {
@@ -126,7 +126,7 @@ pub fn exit_code(report: &Report) -> u8 {
 
 /// Verifies a lab that the user has quit, if a report was requested. A signal ends the wait. Skipped mid-lesson, since
 /// the lesson would continue.
-pub async fn verify_for_reports(session: &mut LabSession, mode: &RunMode) -> Result<()> {
+pub(crate) async fn verify_for_reports(session: &mut LabSession, mode: &RunMode) -> Result<()> {
     let wants_report = mode.json || !mode.reports.is_empty();
     let is_mid_lesson = session.lab.script().is_some_and(|script| !script.is_over());
     if !wants_report || is_mid_lesson || session.lab.shared.stage != LabStage::Live {

@@ -31,26 +31,26 @@ pub fn xdg_base_dirs() -> Result<Dirs> {
 }
 
 /// The directory for the passwords of kept labs.
-pub fn kept_labs_dir() -> Result<PathBuf> {
+pub(crate) fn kept_labs_dir() -> Result<PathBuf> {
     Ok(xdg_base_dirs()?.state.join("kept"))
 }
 
 /// The directory for the sockets of running labs.
-pub fn sockets_dir() -> Result<PathBuf> {
+pub(crate) fn sockets_dir() -> Result<PathBuf> {
     Ok(xdg_base_dirs()?.state.join("run"))
 }
 
 /// The directory for the rows that repairs have discarded.
-pub fn dumps_dir() -> Result<PathBuf> {
+pub(crate) fn dumps_dir() -> Result<PathBuf> {
     Ok(xdg_base_dirs()?.state.join("dumps"))
 }
 
 /// The directory for the output of examined programs.
-pub fn exam_outputs_dir() -> Result<PathBuf> {
+pub(crate) fn exam_outputs_dir() -> Result<PathBuf> {
     Ok(xdg_base_dirs()?.state.join("exams"))
 }
 
 /// The directory for recordings made without `--record`.
-pub fn recordings_dir() -> Result<PathBuf> {
+pub(crate) fn recordings_dir() -> Result<PathBuf> {
     Ok(xdg_base_dirs()?.state.join("recordings"))
 }

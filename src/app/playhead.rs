@@ -27,7 +27,7 @@ pub struct Playhead {
 
 impl Playhead {
     /// Creates a playhead paused at `at`.
-    pub fn paused_at(index: &RecordingIndex, source: &impl RecordingSource, at: Stamp) -> Result<Self, String> {
+    pub(crate) fn paused_at(index: &RecordingIndex, source: &impl RecordingSource, at: Stamp) -> Result<Self, String> {
         let mut playhead = Self {
             player: RecordingPlayer::default(),
             playing: None,
@@ -40,21 +40,21 @@ impl Playhead {
     }
 
     /// The lab for the screen at the current position.
-    pub fn lab(&self) -> &Lab {
+    pub(crate) fn lab(&self) -> &Lab {
         self.screen.as_ref().unwrap_or(&self.player.lab)
     }
 
-    pub fn is_playing(&self) -> bool {
+    pub(crate) fn is_playing(&self) -> bool {
         self.playing.is_some()
     }
 
     /// The playback status for the screen. `live` says that the recorded lab is still running.
-    pub fn playback_status(&self, index: &RecordingIndex, live: bool) -> Past {
+    pub(crate) fn playback_status(&self, index: &RecordingIndex, live: bool) -> Past {
         playback_status_at(index, self.player.position(), self.is_playing(), self.speed, live)
     }
 
     /// Advances by the elapsed time, and pauses at the end.
-    pub fn advance(&mut self, index: &RecordingIndex, source: &impl RecordingSource) -> Result<(), String> {
+    pub(crate) fn advance(&mut self, index: &RecordingIndex, source: &impl RecordingSource) -> Result<(), String> {
         let Some((since, from)) = self.playing else {
             return Ok(());
         };
@@ -68,7 +68,7 @@ impl Playhead {
     }
 
     /// Applies a playback control. The caller handles [`Seek::Leave`].
-    pub fn apply_playback_control(
+    pub(crate) fn apply_playback_control(
         &mut self,
         control: Seek,
         index: &RecordingIndex,

@@ -32,19 +32,19 @@ const LOCK: &str = ".progress.lock";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LessonCompletion {
     /// The completion time, in RFC 3339.
-    pub done: String,
+    done: String,
     /// The number of completions.
-    pub times: u32,
+    times: u32,
     #[serde(rename = "held")]
-    pub passed: usize,
-    pub failed: usize,
+    passed: usize,
+    failed: usize,
     /// Questions answered correctly.
     #[serde(rename = "right")]
-    pub correct: usize,
+    correct: usize,
     /// Total questions in the lesson.
-    pub questions: usize,
+    questions: usize,
     /// Hints taken.
-    pub hints: usize,
+    hints: usize,
 }
 
 impl LessonCompletion {
@@ -77,7 +77,7 @@ pub(super) struct LatestLesson {
 pub(super) struct CourseProgress {
     replab_progress: u32,
     /// By name.
-    pub lessons: BTreeMap<String, LessonCompletion>,
+    lessons: BTreeMap<String, LessonCompletion>,
     /// What released files have in place of `bookmarks`: the chapter at which each lesson was left.
     #[serde(default, skip_serializing)]
     left_at: BTreeMap<String, String>,
@@ -234,7 +234,7 @@ fn load_or_warn(dir: io::Result<PathBuf>) -> (CourseProgress, Option<String>) {
 }
 
 /// Reads the progress file in a directory. A corrupt file is renamed, with a warning.
-pub(super) fn load_progress_and_warning(dir: &Path) -> io::Result<(CourseProgress, Option<String>)> {
+fn load_progress_and_warning(dir: &Path) -> io::Result<(CourseProgress, Option<String>)> {
     let path = dir.join(FILE);
     let bytes = match fs::read(&path) {
         Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok((CourseProgress::default(), None)),
@@ -275,7 +275,7 @@ pub(super) fn load_progress_and_warning(dir: &Path) -> io::Result<(CourseProgres
 }
 
 /// Records that a lesson was just completed. Returns the warning of [`load_progress_and_warning`].
-pub(super) fn record_completion(dir: &Path, script: &Script) -> io::Result<Option<String>> {
+fn record_completion(dir: &Path, script: &Script) -> io::Result<Option<String>> {
     change_progress(dir, |progress| {
         let lesson = progress.lessons.entry(key_of(script).to_owned()).or_default();
         *lesson = LessonCompletion {

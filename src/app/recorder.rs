@@ -20,7 +20,7 @@ use crate::cli::GlobalOptions;
 mod backlog;
 
 /// The file name extension of recordings.
-pub const EXTENSION: &str = "replab";
+pub(crate) const EXTENSION: &str = "replab";
 /// A recording without `--record` ends at this size: about ten hours of a busy lab.
 const MAX_FILE_BYTES: u64 = 200 << 20;
 /// How many recordings without `--record` are retained, including this lab's.
@@ -72,7 +72,7 @@ pub struct Recorder {
 impl Recorder {
     /// Starts a lab's recording: in `target`, else in the `--record` file, else among the recent recordings. A failure
     /// of the last is no error.
-    pub fn for_lab(
+    pub(crate) fn for_lab(
         common: &GlobalOptions,
         target: Option<&RecordingTarget>,
         lab_config: &LabConfig,
@@ -156,7 +156,7 @@ impl Recorder {
     }
 
     /// Backs up and overwrites the file that had the recording's name, if there was one. Call this once the lab has started.
-    pub fn replace_earlier_file(&mut self) {
+    pub(crate) fn replace_earlier_file(&mut self) {
         if let Some(target) = self.earlier_file.take()
             && let Err(error) = self.move_into(target)
         {
@@ -174,7 +174,7 @@ impl Recorder {
     }
 
     /// Where the recording is; None while an earlier file is still there.
-    pub fn written_path(&self) -> Option<PathBuf> {
+    pub(crate) fn written_path(&self) -> Option<PathBuf> {
         self.earlier_file.is_none().then(|| self.path.clone())
     }
 
@@ -240,12 +240,12 @@ impl Recorder {
     }
 
     /// Why the end of a hand-in isn't in its file yet; None if all of it is saved.
-    pub fn hand_in_error(&self) -> Option<&str> {
+    pub(crate) fn hand_in_error(&self) -> Option<&str> {
         self.backlog.as_ref()?.error.as_deref()
     }
 
     /// Ends the recording. Returns why it is incomplete, if `--record` asked for it.
-    pub fn finish(mut self) -> Option<String> {
+    pub(crate) fn finish(mut self) -> Option<String> {
         self.close();
         if let Some(backlog) = &mut self.backlog
             && let Err(why) = backlog.finish(&self.file, &self.path)
@@ -263,7 +263,7 @@ impl Recorder {
     }
 
     /// Writes the end of the recording.
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         self.flush();
 
         // A recording that reached its size limit is still complete.
@@ -345,7 +345,7 @@ impl Drop for Recorder {
 }
 
 /// Recordings in a directory, newest first.
-pub fn list_recordings_newest_first(dir: &Path) -> Vec<PathBuf> {
+pub(crate) fn list_recordings_newest_first(dir: &Path) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(dir) else {
         return Vec::new();
     };
@@ -361,7 +361,7 @@ pub fn list_recordings_newest_first(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// Reads the header of a recording; the error says why it can't be read.
-pub fn read_file_header(path: &Path) -> Result<Header> {
+pub(crate) fn read_file_header(path: &Path) -> Result<Header> {
     let mut first = Vec::new();
     regular_file::open(path)?
         .take(MAX_HEADER_BYTES)
@@ -383,7 +383,7 @@ fn prune_old_recordings(dir: &Path) -> io::Result<()> {
 }
 
 /// A running lab holds a lock on its recording.
-pub fn is_in_use(path: &Path) -> bool {
+pub(crate) fn is_in_use(path: &Path) -> bool {
     regular_file::open(path).is_ok_and(|file| matches!(file.try_lock_shared(), Err(fs::TryLockError::WouldBlock)))
 }
 

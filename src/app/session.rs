@@ -203,7 +203,7 @@ impl LabSession {
     }
 
     /// A handle for an examiner, which controls the lab from its own task.
-    pub fn lab_handle(&self) -> LabHandle {
+    pub(crate) fn lab_handle(&self) -> LabHandle {
         self.states.send_replace(Arc::new(self.lab.clone()));
         let context = Arc::downgrade(&self.context);
         let control = move |node: &NodeName| {
@@ -222,12 +222,12 @@ impl LabSession {
     }
 
     /// Whether something besides the screen depends on timely samples: a failure detector, an examiner or viewers.
-    pub fn has_other_observers(&self) -> bool {
+    pub(crate) fn has_other_observers(&self) -> bool {
         self.detector.is_some() || !self.states.is_closed() || self.classroom.is_sharing()
     }
 
     /// Whether the user has to agree before a shell may run.
-    pub fn needs_shell_consent(&self) -> bool {
+    pub(crate) fn needs_shell_consent(&self) -> bool {
         let is_untrusted = |lesson: &Script| lesson.limits_learner_sql && !lesson.has_consent;
         !self.has_shell_consent && self.lab.lesson().is_some_and(is_untrusted)
     }
@@ -397,7 +397,7 @@ impl LabSession {
     }
 
     /// Records which overlay covers the cluster. Returns the key that another program pressed, once.
-    pub fn sync_overlay_take_remote_key(&mut self, overlay: Option<&'static str>) -> Option<KeyInput> {
+    pub(crate) fn sync_overlay_take_remote_key(&mut self, overlay: Option<&'static str>) -> Option<KeyInput> {
         let projector = self.projector.as_mut()?;
         let pressed = projector.pressed.take();
         if projector.overlay != overlay {

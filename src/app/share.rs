@@ -50,7 +50,7 @@ struct ClassroomState {
 impl Classroom {
     /// Applies `--share` and `--join`, once. Returns a message for the user; the error says why an address doesn't
     /// work.
-    pub async fn apply_share_and_join_options(&self, common: &GlobalOptions) -> Result<Option<String>, String> {
+    pub(crate) async fn apply_share_and_join_options(&self, common: &GlobalOptions) -> Result<Option<String>, String> {
         if lock_ignoring_poison(&self.0).started {
             return Ok(None);
         }
@@ -65,7 +65,7 @@ impl Classroom {
     }
 
     /// Applies `--join`, unless the class has been joined already. The error says why it can't be reached.
-    pub async fn join_class(&self, common: &GlobalOptions) -> Result<(), String> {
+    pub(crate) async fn join_class(&self, common: &GlobalOptions) -> Result<(), String> {
         let has_joined = lock_ignoring_poison(&self.0).pair.is_some();
         if let Some(address) = &common.join
             && !has_joined
@@ -83,7 +83,7 @@ impl Classroom {
 
     /// Starts sharing at `address`, stops for `off`, or only reports the address if it is empty. Returns a message for
     /// the user.
-    pub fn set_sharing_address(&self, address: &str) -> Result<String, String> {
+    pub(crate) fn set_sharing_address(&self, address: &str) -> Result<String, String> {
         let mut state = lock_ignoring_poison(&self.0);
         match (address, &state.presenter) {
             ("off", _) => {
@@ -110,7 +110,7 @@ impl Classroom {
     }
 
     /// Sends pending updates to viewers and to the teacher's list. `secrets` must never be sent.
-    pub fn publish_lab_updates(&self, lab: &Lab, screens: &TextScreens, marks: &[Mark], secrets: &[&Secret]) {
+    pub(crate) fn publish_lab_updates(&self, lab: &Lab, screens: &TextScreens, marks: &[Mark], secrets: &[&Secret]) {
         self.sync_pair(lab);
 
         let state = &mut *lock_ignoring_poison(&self.0);
@@ -121,13 +121,13 @@ impl Classroom {
     }
 
     /// Keeps the votes with their questions. `script` is the lesson after the revision.
-    pub fn follow_revision(&self, revision: &Revision, script: &Script) {
+    pub(crate) fn follow_revision(&self, revision: &Revision, script: &Script) {
         let state = lock_ignoring_poison(&self.0);
         lock_ignoring_poison(&state.audience).follow_revision(revision, script);
     }
 
     /// Reports this pair's progress in the lesson to the teacher's list, if it has changed.
-    pub fn sync_pair(&self, lab: &Lab) {
+    pub(crate) fn sync_pair(&self, lab: &Lab) {
         if let Some(pair) = &mut lock_ignoring_poison(&self.0).pair {
             pair.sync_lesson_progress(lab);
         }
@@ -135,7 +135,7 @@ impl Classroom {
 
     /// Syncs the viewers' view with this screen, and shows the class status on it. Returns whether to display the
     /// address now.
-    pub fn sync_view(&self, view: &mut View) -> bool {
+    pub(crate) fn sync_view(&self, view: &mut View) -> bool {
         view.audience = self.class_status().map(ClassStatus::anonymous);
         let mut state = lock_ignoring_poison(&self.0);
         view.pair = state.pair.as_ref().map(PairReporter::status_text);
@@ -145,12 +145,12 @@ impl Classroom {
         std::mem::take(&mut state.show_invite)
     }
 
-    pub fn is_sharing(&self) -> bool {
+    pub(crate) fn is_sharing(&self) -> bool {
         lock_ignoring_poison(&self.0).presenter.is_some()
     }
 
     /// The class status for the presenter; None while nothing is shared.
-    pub fn class_status(&self) -> Option<ClassStatus> {
+    pub(crate) fn class_status(&self) -> Option<ClassStatus> {
         lock_ignoring_poison(&self.0)
             .presenter
             .as_ref()
@@ -158,13 +158,13 @@ impl Classroom {
     }
 
     /// Sets the lessons of the class, by their file names without directory and extension. Pairs follow them.
-    pub fn set_plan(&self, lessons: Vec<String>) {
+    pub(crate) fn set_plan(&self, lessons: Vec<String>) {
         let state = lock_ignoring_poison(&self.0);
         lock_ignoring_poison(&state.audience).plan = lessons;
     }
 
     /// The lesson that the teacher's plan has next for this pair. None unless it has joined a class with a plan.
-    pub fn planned_lesson_after(&self, script: &Script, course: &Course) -> Option<NextLesson> {
+    pub(crate) fn planned_lesson_after(&self, script: &Script, course: &Course) -> Option<NextLesson> {
         lock_ignoring_poison(&self.0)
             .pair
             .as_ref()?
@@ -172,21 +172,21 @@ impl Classroom {
     }
 
     /// The votes and the list of pairs, safe to print. Empty if nobody took part.
-    pub fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         let state = lock_ignoring_poison(&self.0);
         let lines = lock_ignoring_poison(&state.audience).summary_lines();
         lines.iter().map(|line| escape_control_chars(line) + "\n").collect()
     }
 
     /// Records a learner's command as part of their solution.
-    pub fn record_command(&self, command: &Command) {
+    pub(crate) fn record_command(&self, command: &Command) {
         if let Some(pair) = &mut lock_ignoring_poison(&self.0).pair {
             pair.record_command(command);
         }
     }
 
     /// Toggles this pair's "stuck" flag in the teacher's list.
-    pub fn toggle_stuck_flag(&self) {
+    pub(crate) fn toggle_stuck_flag(&self) {
         if let Some(pair) = &lock_ignoring_poison(&self.0).pair {
             pair.toggle_stuck_flag();
         }

@@ -24,12 +24,12 @@ pub struct SignalListener(Option<unix::Signal>);
 
 impl SignalListener {
     /// Must be called inside a tokio runtime.
-    pub fn new(signal: Signal) -> Self {
+    pub(crate) fn new(signal: Signal) -> Self {
         Self(unix::signal(SignalKind::from_raw(signal.as_raw())).ok())
     }
 
     /// Waits for the signal; forever if it can't be caught. Cancel safe.
-    pub async fn wait_for_signal(&mut self) {
+    pub(crate) async fn wait_for_signal(&mut self) {
         match &mut self.0 {
             Some(stream) => {
                 stream.recv().await;
@@ -66,7 +66,10 @@ fn exit_code_on_signal() -> impl Future<Output = u8> + Send {
 
 /// The result of `work`, or an [`EarlyExit`] if `shutdown` comes first. If both are ready, the result counts, because it
 /// may own a network or a container that the caller must remove.
-pub async fn run_until_shutdown<T>(work: impl Future<Output = Result<T>>, shutdown: &mut ShutdownSignal) -> Result<T> {
+pub(crate) async fn run_until_shutdown<T>(
+    work: impl Future<Output = Result<T>>,
+    shutdown: &mut ShutdownSignal,
+) -> Result<T> {
     tokio::select! {
         biased;
         done = work => done,
@@ -76,7 +79,7 @@ pub async fn run_until_shutdown<T>(work: impl Future<Output = Result<T>>, shutdo
 
 /// Like [`run_until_shutdown`], but a signal first waits for the tasks of `probes`, so that nothing is left behind.
 /// Another signal ends that wait.
-pub async fn run_until_shutdown_join_probes<T>(
+pub(crate) async fn run_until_shutdown_join_probes<T>(
     work: impl Future<Output = Result<T>>,
     shutdown: &mut ShutdownSignal,
     probes: &TaskTracker,

@@ -91,7 +91,7 @@ pub(super) enum RequestBody {
 /// The lab's first line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Greeting {
-    pub replab_socket: u64,
+    replab_socket: u64,
     /// The lab's version of replab.
     pub replab: String,
     pub lab: String,
@@ -142,14 +142,14 @@ pub struct Reply {
 
 impl Reply {
     /// A success with no output.
-    pub fn empty_success() -> Self {
+    pub(crate) fn empty_success() -> Self {
         Self {
             ok: true,
             ..Self::default()
         }
     }
 
-    pub fn failed(why: impl Into<String>) -> Self {
+    pub(crate) fn failed(why: impl Into<String>) -> Self {
         Self {
             error: Some(why.into()),
             ..Self::default()

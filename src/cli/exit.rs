@@ -1,19 +1,19 @@
 //! Exit codes, as documented in docs/reference/commands.md.
 
-pub const OK: u8 = 0;
+pub(crate) const OK: u8 = 0;
 /// An expectation failed or a guarantee was violated.
-pub const FAILED: u8 = 1;
+pub(crate) const FAILED: u8 = 1;
 /// Usage: a wrong flag, an unknown lesson.
-pub const USAGE: u8 = 2;
+pub(crate) const USAGE: u8 = 2;
 /// The scenario file is not valid.
-pub const SCENARIO: u8 = 3;
+pub(crate) const SCENARIO: u8 = 3;
 /// Docker or PostgreSQL is missing, or failed.
 pub const ENGINE: u8 = 4;
 /// The terminal was closed (SIGHUP).
-pub const HUNG_UP: u8 = 129;
+pub(crate) const HUNG_UP: u8 = 129;
 /// Interrupted by Ctrl-C.
-pub const INTERRUPTED: u8 = 130;
+pub(crate) const INTERRUPTED: u8 = 130;
 /// Standard output was closed (SIGPIPE).
-pub const BROKEN_PIPE: u8 = 141;
+pub(crate) const BROKEN_PIPE: u8 = 141;
 /// Ended by SIGTERM.
-pub const TERMINATED: u8 = 143;
+pub(crate) const TERMINATED: u8 = 143;

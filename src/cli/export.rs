@@ -44,7 +44,7 @@ pub struct ExportArgs {
 
 impl ExportArgs {
     /// Whether any output is asked for.
-    pub fn has_format(&self) -> bool {
+    pub(crate) fn has_format(&self) -> bool {
         let has_file = self.cast.is_some() || self.page.is_some() || self.scenario.is_some();
         has_file || self.slides.is_some() || !self.svg.is_empty()
     }

@@ -80,7 +80,7 @@ pub struct GlobalOptions {
 
 impl GlobalOptions {
     /// Whether `--allow-shell` was given.
-    pub fn consent(&self) -> Consent {
+    pub(crate) fn consent(&self) -> Consent {
         if self.allow_shell {
             Consent::Given
         } else {
@@ -89,7 +89,7 @@ impl GlobalOptions {
     }
 
     /// The course that `--course` names, else the built-in one.
-    pub fn open_course(&self) -> Result<Course, LoadError> {
+    pub(crate) fn open_course(&self) -> Result<Course, LoadError> {
         match &self.course {
             Some(folder) => Course::open(folder),
             None => Ok(course::BUILT_IN.clone()),
@@ -97,7 +97,7 @@ impl GlobalOptions {
     }
 
     /// Fails under `--read-only`. `change_description` says what would be changed, e.g. "price changes its lab".
-    pub fn refuse_if_read_only(&self, change_description: &str) -> Result<(), UsageError> {
+    pub(crate) fn refuse_if_read_only(&self, change_description: &str) -> Result<(), UsageError> {
         if self.read_only {
             Err(UsageError(format!("{change_description}: omit --read-only")))
         } else {
@@ -148,7 +148,7 @@ pub enum ThemeChoice {
 
 impl ThemeChoice {
     /// The chosen shade, or `detected_shade` if none was chosen.
-    pub fn shade_or(self, detected_shade: Shade) -> Shade {
+    pub(crate) fn shade_or(self, detected_shade: Shade) -> Shade {
         match self {
             Self::Auto => detected_shade,
             Self::Dark => Shade::Dark,

@@ -38,7 +38,7 @@ pub enum FileKind {
 }
 
 /// Fails if output of this kind must not replace the file at `path`.
-pub fn check(path: &Path, output: FileKind) -> Result<(), UsageError> {
+pub(crate) fn check(path: &Path, output: FileKind) -> Result<(), UsageError> {
     // A new file, a pipe or a device has no contents to lose.
     let Ok(start) = read_start(path) else {
         return Ok(());

@@ -17,7 +17,7 @@ pub mod follow;
 pub mod restorable;
 
 /// The size limit of the store, in bytes, until `archive limit` changes it.
-pub const DEFAULT_LIMIT_BYTES: u64 = 1 << 30;
+const DEFAULT_LIMIT_BYTES: u64 = 1 << 30;
 
 /// What the lab knows of its archive.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -32,7 +32,7 @@ pub struct Archive {
     /// Whether the lab's `archive_command` refuses new files, because of its limit or the disk floor.
     pub is_full: bool,
     /// When the primary began each segment.
-    pub starts: SegmentStarts,
+    pub(crate) starts: SegmentStarts,
     /// The number of the segment with which the archive began.
     began_with: Option<u64>,
 }
@@ -40,7 +40,7 @@ pub struct Archive {
 impl Archive {
     /// Returns to the state at the start of a lab, or after a `reset`. The store's listing is kept: it is sampled
     /// separately.
-    pub fn reset(&mut self, mode: ArchiveMode) {
+    pub(crate) fn reset(&mut self, mode: ArchiveMode) {
         *self = Self {
             mode,
             store: std::mem::take(&mut self.store),
@@ -68,7 +68,7 @@ impl Group {
     }
 
     /// The faults that `archive fail` and `archive lose` have injected.
-    pub fn archive_faults(&self) -> impl Iterator<Item = Fault> {
+    pub(crate) fn archive_faults(&self) -> impl Iterator<Item = Fault> {
         let broken = self
             .nodes
             .iter()

@@ -232,7 +232,7 @@ impl NodeFault {
 
 impl Group {
     /// The node's most serious fault.
-    pub fn fault_of(&self, node: &Node) -> Option<NodeFault> {
+    pub(crate) fn fault_of(&self, node: &Node) -> Option<NodeFault> {
         match node.state {
             NodeState::Frozen => Some(NodeFault::Frozen),
             // Its restore has failed, and is about to remove it.
@@ -253,7 +253,7 @@ impl Group {
         }
     }
 
-    pub fn node_faults(&self) -> impl Iterator<Item = Fault> {
+    pub(crate) fn node_faults(&self) -> impl Iterator<Item = Fault> {
         self.nodes
             .iter()
             .filter_map(|node| self.fault_of(node)?.into_fault(node.name.clone()))

@@ -51,7 +51,7 @@ pub struct Incident {
     /// The first change.
     pub from: Stamp,
     /// The last change so far.
-    pub to: Stamp,
+    to: Stamp,
     /// When the cluster was built.
     run_start: Stamp,
     /// When `reset` removed it.
@@ -81,7 +81,7 @@ pub struct LossPeriod {
     pub server: NodeName,
     /// When the change of the primary was that lost them, if that is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lost_at: Option<Stamp>,
+    lost_at: Option<Stamp>,
 }
 
 /// The history of a group's nodes and clients. It continues across `reset`.
@@ -159,7 +159,7 @@ pub fn record_changes(model: &mut ModelMut) {
 
 impl IncidentLog {
     /// See [`AckLog::writes_until`].
-    pub fn writes_until(&self, at: Stamp) -> WriteIds {
+    pub(crate) fn writes_until(&self, at: Stamp) -> WriteIds {
         self.acks.writes_until(at)
     }
 

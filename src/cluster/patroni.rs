@@ -93,17 +93,17 @@ pub struct Patroni {
     /// The keys when they were last read.
     pub keys: EtcdKeys,
     /// Why the lab can't read them now.
-    pub etcd_error: Option<String>,
+    etcd_error: Option<String>,
     pub members: Vec<Member>,
     pub has_watchdog: bool,
     /// Whether a sample has shown `synchronous_mode_strict` in force, and it has stayed on since.
-    pub is_strict_in_force: bool,
+    pub(crate) is_strict_in_force: bool,
     pub leadership: handovers::Leadership,
 }
 
 impl Patroni {
     /// The state after bring-up, before the first observation.
-    pub fn new<'a>(plan: PatroniPlan, nodes: impl Iterator<Item = &'a NodeName>) -> Self {
+    pub(crate) fn new<'a>(plan: PatroniPlan, nodes: impl Iterator<Item = &'a NodeName>) -> Self {
         let member = |name: &NodeName| Member {
             name: name.clone(),
             process: ServiceState::Running,
@@ -140,7 +140,7 @@ impl Patroni {
     }
 
     /// All services with their states, etcd's first.
-    pub fn services(&self) -> impl Iterator<Item = (Service, ServiceState)> {
+    pub(crate) fn services(&self) -> impl Iterator<Item = (Service, ServiceState)> {
         let etcd = (1..).map(Service::Etcd).zip(self.etcd.iter().copied());
         let of_member = |member: &Member| (Service::Patroni(member.name.clone()), member.process);
         etcd.chain(self.members.iter().map(of_member))
@@ -205,7 +205,7 @@ impl Patroni {
 
 impl Group {
     /// Whether Patroni promises that a failover loses no acknowledged write.
-    pub fn has_synchronous_patroni(&self) -> bool {
+    pub(crate) fn has_synchronous_patroni(&self) -> bool {
         let patroni = self.patroni.as_ref();
         patroni.is_some_and(|patroni| patroni.keys.config.is_synchronous())
     }
@@ -223,12 +223,12 @@ impl Group {
     }
 
     /// Whether Patroni promises that every acknowledged write is on a standby, whatever the rule is.
-    pub fn has_strict_patroni(&self) -> bool {
+    pub(crate) fn has_strict_patroni(&self) -> bool {
         self.patroni.as_ref().is_some_and(|patroni| patroni.is_strict_in_force)
     }
 
     /// The holder of the leader key, if it accepts writes.
-    pub fn writable_leader(&self) -> Option<&NodeName> {
+    pub(crate) fn writable_leader(&self) -> Option<&NodeName> {
         let holder = &self.patroni.as_ref()?.lease()?.holder;
         self.node(holder)?.accepts_writes().then_some(holder)
     }

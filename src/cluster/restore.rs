@@ -99,11 +99,11 @@ pub struct RestoredWrites {
     pub left_out: u64,
     /// Absent, although they were acknowledged before the target.
     pub missing: u64,
-    pub missing_ids: WriteIds,
+    missing_ids: WriteIds,
 }
 
 impl RecoveryLog {
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
@@ -133,7 +133,7 @@ impl RecoveryLog {
     }
 
     /// The lab's time at a time of the servers; its start for any earlier one. None before their clock was read.
-    pub fn to_lab_time(&self, clock_us: i64) -> Option<Stamp> {
+    fn to_lab_time(&self, clock_us: i64) -> Option<Stamp> {
         let elapsed_us = clock_us.saturating_sub(self.epoch_us?);
         Some(Stamp(u64::try_from(elapsed_us).unwrap_or(0)))
     }

@@ -35,7 +35,7 @@ worded! {
 /// A row of the table of symptoms.
 #[derive(Clone, Copy, Debug)]
 pub struct SymptomSpec {
-    pub level: Level,
+    level: Level,
     pub questions: &'static [Question],
     /// For how long it must be seen without a break before it counts. A healthy cluster has some symptoms for a moment.
     pub grace_ms: u64,

@@ -42,7 +42,7 @@ pub fn format_micros(us: u64) -> String {
 }
 
 /// Seconds as minutes or hours, for a minute and more.
-pub fn format_minutes_or_hours(seconds: u64) -> String {
+fn format_minutes_or_hours(seconds: u64) -> String {
     match seconds {
         0..3_600 => format!("{} min {:02} s", seconds / 60, seconds % 60),
         _ => format!("{} h {:02} min", seconds / 3_600, seconds / 60 % 60),

@@ -18,7 +18,7 @@ impl Ranges {
         self.0.iter().map(|(first, last)| last - first + 1).sum()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -49,7 +49,7 @@ impl Ranges {
     }
 
     /// Adds all of `other`.
-    pub fn extend(&mut self, other: &Self) {
+    pub(crate) fn extend(&mut self, other: &Self) {
         for (first, last) in &other.0 {
             self.insert(*first, *last);
         }
@@ -57,7 +57,7 @@ impl Ranges {
 
     /// What is in `self` and not in `other`.
     #[must_use]
-    pub fn difference(&self, other: &Self) -> Self {
+    pub(crate) fn difference(&self, other: &Self) -> Self {
         let mut rest = Vec::new();
         let mut holes = other.0.iter().peekable();
         'ranges: for &(mut first, last) in &self.0 {
@@ -80,7 +80,7 @@ impl Ranges {
 
     /// What is in both sets.
     #[must_use]
-    pub fn intersection(&self, other: &Self) -> Self {
+    pub(crate) fn intersection(&self, other: &Self) -> Self {
         self.difference(&self.difference(other))
     }
 }

@@ -403,7 +403,7 @@ pub(crate) fn bytes_transferred(lab: &Context, standby: &NodeName, upstream: &No
     Some(reading.up.bytes + reading.down.bytes)
 }
 
-pub(crate) fn describe_faults((from, to): &LinkEnds, faults: &Links) -> String {
+fn describe_faults((from, to): &LinkEnds, faults: &Links) -> String {
     let describe_direction = |a: &LinkEnd, b: &LinkEnd| {
         let kinds: Vec<String> = faults
             .direction_faults(a, b)

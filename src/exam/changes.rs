@@ -7,7 +7,7 @@ use replab_data::escape_control_chars;
 use replab_data::text::joined;
 
 /// A statement's changes of one table are complete up to this many rows.
-pub const MAX_RECORDED_ROWS: usize = 10_000;
+pub(crate) const MAX_RECORDED_ROWS: usize = 10_000;
 /// A timestamp that moves less than this was refreshed. One that moves further, such as the end of a subscription, was
 /// changed.
 const REFRESH_SECONDS: i64 = 600;

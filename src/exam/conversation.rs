@@ -188,7 +188,7 @@ impl ProtocolTracker {
     }
 
     /// Whether the server has sent anything, and so has accepted the connection.
-    pub fn has_server_answered(&self) -> bool {
+    pub(crate) fn has_server_answered(&self) -> bool {
         self.has_server_answered
     }
 
@@ -215,7 +215,7 @@ impl ProtocolTracker {
 
     /// Whether the last message was the notice of a commit. It has flushed responses that a server otherwise sends only
     /// after the commit.
-    pub fn is_committing(&self) -> bool {
+    pub(crate) fn is_committing(&self) -> bool {
         self.ends_with_commit_notice
     }
 

@@ -40,7 +40,7 @@ pub fn plan_trials_with_pauses(seed: u64, only: &[Trial]) -> Vec<(Trial, u64)> {
 }
 
 /// A hash for comparisons within this process.
-pub fn hash(value: impl Hash) -> u64 {
+fn hash(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()

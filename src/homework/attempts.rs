@@ -91,7 +91,7 @@ impl AttemptPart {
     }
 
     /// A built-in lesson that stands in for the teacher's is never scaled, because it lacks some of the work.
-    pub(super) fn is_scalable(&self) -> bool {
+    fn is_scalable(&self) -> bool {
         !self.is_substitute && self.max_points > 0
     }
 

@@ -8,11 +8,11 @@ use crate::{LessonResults, Student};
 /// An extension that wasn't granted, because its name matches no student or several.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct UnclearExtension {
-    pub student: String,
+    student: String,
     pub part: String,
     pub due: jiff::Timestamp,
     /// How many students have that name.
-    pub matches: usize,
+    matches: usize,
 }
 
 impl UnclearExtension {

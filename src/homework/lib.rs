@@ -46,104 +46,104 @@ pub use withheld::WithheldGrade;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Grades {
     /// The version of the JSON form.
-    pub replab_grades: u32,
+    replab_grades: u32,
     /// Which of a student's hand-ins for one lesson counts.
-    pub attempt: AttemptRule,
+    attempt: AttemptRule,
     /// Whether the students' points are scaled from their editions to each lesson's maximum.
-    pub scale_editions: bool,
+    scale_editions: bool,
     /// The sum over the lessons.
-    pub max_points: u32,
+    max_points: u32,
     /// The sum over the assigned lessons.
-    pub max_points_assigned: u32,
-    pub lessons: Vec<LessonResults>,
+    max_points_assigned: u32,
+    lessons: Vec<LessonResults>,
     /// In the order of their names.
     pub students: Vec<Student>,
     /// The files that were not graded.
-    pub skipped: Vec<SkippedFile>,
+    skipped: Vec<SkippedFile>,
     pub unclear_extensions: Vec<UnclearExtension>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LessonResults {
     /// The heading of its column.
-    pub lesson: String,
-    pub title: String,
-    pub fingerprint: String,
-    pub max_points: u32,
+    lesson: String,
+    title: String,
+    fingerprint: String,
+    max_points: u32,
     /// Whether it counts towards [`Student::points_on_time`].
-    pub assigned: bool,
+    assigned: bool,
     /// The title of its part, if a course assigns it.
-    pub part: Option<String>,
-    pub due: Option<jiff::Timestamp>,
+    part: Option<String>,
+    due: Option<jiff::Timestamp>,
     /// The questions that were answered, the one with the highest share of wrong answers first.
-    pub questions: Vec<QuestionResults>,
+    questions: Vec<QuestionResults>,
 }
 
 /// The first answers of the class to one question.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct QuestionResults {
-    pub question: String,
-    pub answered: usize,
-    pub wrong: usize,
+    question: String,
+    answered: usize,
+    wrong: usize,
     /// The wrong choice that was given most often.
-    pub common_wrong_answer: Option<String>,
+    common_wrong_answer: Option<String>,
 }
 
 /// A student's result in a lesson, over all attempts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LessonScore {
     /// [`LessonResults::lesson`].
-    pub lesson: String,
+    lesson: String,
     /// Whenever they were earned.
-    pub points: u32,
+    points: u32,
     /// The points that were earned by the due date; without one, all.
-    pub points_on_time: u32,
+    points_on_time: u32,
     /// What later work would add.
-    pub points_late: u32,
+    points_late: u32,
     /// Whether any attempt reached the end.
-    pub finished: bool,
+    finished: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Student {
     /// What they typed after `--name`, in their first hand-in. Without a hand-in it is the platform's name.
-    pub name: String,
+    name: String,
     /// Their name on the course platform, from the name of a folder or file; None if there is none.
-    pub platform_name: Option<String>,
+    platform_name: Option<String>,
     /// Their number there. Moodle has one for each assignment, and this is the first.
-    pub platform_id: Option<String>,
+    platform_id: Option<String>,
     /// Whether `platform_id` is a user ID of Canvas.
     #[serde(skip)]
     has_canvas_id: bool,
     /// Their own due dates, by the title of the part.
-    pub extensions: BTreeMap<String, jiff::Timestamp>,
+    extensions: BTreeMap<String, jiff::Timestamp>,
     /// The sum over all lessons.
-    pub points: u32,
+    points: u32,
     /// The points that were earned in the assigned lessons by their due dates.
-    pub points_on_time: u32,
+    points_on_time: u32,
     /// What later work on them would add.
-    pub points_late: u32,
+    points_late: u32,
     /// One for each lesson that has a hand-in.
-    pub scores: Vec<LessonScore>,
+    scores: Vec<LessonScore>,
     /// Oldest first.
-    pub hand_ins: Vec<GradedHandIn>,
+    hand_ins: Vec<GradedHandIn>,
     /// What they uploaded in assignments for which they have no hand-in.
-    pub ungraded: Vec<UngradedUpload>,
+    ungraded: Vec<UngradedUpload>,
     /// The assigned lessons in which their grade isn't certain. The points above only cover what could be graded.
-    pub withheld: Vec<WithheldGrade>,
+    withheld: Vec<WithheldGrade>,
 }
 
 /// A file that a student has uploaded in place of a hand-in.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct UngradedUpload {
-    pub file: String,
-    pub flags: Vec<Flag>,
+    file: String,
+    flags: Vec<Flag>,
 }
 
 impl Student {
     /// What a table calls them: the platform's name and number, if there are any, and the name that they typed, if that
     /// is another.
-    pub fn label(&self) -> String {
+    fn label(&self) -> String {
         let Some(name) = &self.platform_name else {
             return self.name.clone();
         };
@@ -193,7 +193,7 @@ impl Student {
     }
 
     /// Whether the gradebook leaves their grade in this lesson empty.
-    pub fn is_withheld(&self, lesson: &LessonResults) -> bool {
+    fn is_withheld(&self, lesson: &LessonResults) -> bool {
         self.withheld.iter().any(|grade| grade.lesson == lesson.lesson)
     }
 
@@ -204,12 +204,12 @@ impl Student {
     }
 
     /// None without a hand-in for this lesson.
-    pub fn score_in(&self, lesson: &str) -> Option<&LessonScore> {
+    fn score_in(&self, lesson: &str) -> Option<&LessonScore> {
         self.scores.iter().find(|score| score.lesson == lesson)
     }
 
     /// The latest hand-in that counts for a lesson.
-    pub fn result_for(&self, lesson: &str) -> Option<&GradedHandIn> {
+    fn result_for(&self, lesson: &str) -> Option<&GradedHandIn> {
         self.hand_ins
             .iter()
             .rfind(|hand_in| hand_in.counts && hand_in.lesson.as_deref() == Some(lesson))
@@ -218,20 +218,20 @@ impl Student {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct GradedHandIn {
-    pub file: String,
+    file: String,
     /// [`LessonResults::lesson`]; None if the lesson is unknown.
     pub lesson: Option<String>,
     /// When its lab started, by the student's clock, in RFC 3339.
-    pub started: String,
+    started: String,
     /// The version of replab that wrote it.
-    pub replab: String,
+    replab: String,
     /// Whether it is the student's attempt that counts for the lesson.
-    pub counts: bool,
-    pub flags: Vec<Flag>,
+    counts: bool,
+    flags: Vec<Flag>,
     /// By the teacher's lesson; None if that is unknown.
-    pub learner: Option<LearnerReport>,
+    learner: Option<LearnerReport>,
     /// The points that it had at the due date; without one, all.
-    pub points_on_time: u32,
+    points_on_time: u32,
     #[serde(skip)]
     pub part: AttemptPart,
     /// The edition that it was graded by.
@@ -267,10 +267,10 @@ impl GradedHandIn {
 /// Something unusual about a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Flag {
-    pub kind: FlagKind,
-    pub why: String,
+    kind: FlagKind,
+    why: String,
     /// Whether the grade may be wrong or unfair unless the teacher acts.
-    pub needs_attention: bool,
+    needs_attention: bool,
     /// Whether some of the file's work couldn't be read or matched, so that its points may be too low.
     #[serde(skip)]
     leaves_work_ungraded: bool,
@@ -308,7 +308,7 @@ pub enum FlagKind {
 }
 
 impl FlagKind {
-    pub fn label(self) -> &'static str {
+    fn label(self) -> &'static str {
         match self {
             Self::ChangedLesson => "changed lesson",
             Self::UnknownLesson => "unknown lesson",

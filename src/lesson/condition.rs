@@ -71,7 +71,7 @@ pub struct ConditionError(String);
 
 impl Condition {
     /// The number of the group that it names, or of the group of its node; else the first.
-    pub fn group_in(&self, cluster: &Cluster) -> Option<usize> {
+    pub(crate) fn group_in(&self, cluster: &Cluster) -> Option<usize> {
         if let Some(name) = self.group() {
             return cluster.group_index_by_name(name);
         }
@@ -80,7 +80,7 @@ impl Condition {
     }
 
     /// Whether it holds in its group, and its value.
-    pub fn check(&self, cluster: &Cluster) -> (bool, QuantityValue) {
+    pub(crate) fn check(&self, cluster: &Cluster) -> (bool, QuantityValue) {
         match self.group_in(cluster) {
             Some(number) => self.holds_with_value(cluster.group_at(number)),
             None => (false, QuantityValue::Unknown),
@@ -118,7 +118,7 @@ impl Condition {
     }
 
     /// A value of its quantity, with the unit.
-    pub fn format_value(&self, value: &QuantityValue) -> String {
+    pub(crate) fn format_value(&self, value: &QuantityValue) -> String {
         self.metric.quantity.format_value(value)
     }
 
@@ -132,7 +132,7 @@ impl Condition {
     }
 
     /// Whether it is `log(NODE) ~ TEXT`.
-    pub fn looks_for_log_line(&self) -> bool {
+    pub(crate) fn looks_for_log_line(&self) -> bool {
         self.quantity_name() == "log" && self.cmp == Comparison::Contains
     }
 

@@ -106,7 +106,7 @@ impl StepProgress {
     }
 
     /// The index of the current command or attempt.
-    pub fn command_or_attempt_index(&self) -> usize {
+    pub(crate) fn command_or_attempt_index(&self) -> usize {
         if let Self::Running { index, .. } = self {
             *index
         } else {
@@ -115,7 +115,7 @@ impl StepProgress {
     }
 
     /// The operations of the current command or attempt, once submitted.
-    pub fn submitted_ops(&self) -> Option<&[OpId]> {
+    pub(crate) fn submitted_ops(&self) -> Option<&[OpId]> {
         if let Self::Running { ops, .. } = self {
             ops.as_deref()
         } else {
@@ -331,12 +331,12 @@ impl Script {
     }
 
     /// Whether a step after the current one checks the last SQL result, before other SQL runs.
-    pub fn later_step_checks_sql_result(&self) -> bool {
+    pub(crate) fn later_step_checks_sql_result(&self) -> bool {
         self.later_step_checks(&["sqlstate", "sql_value", "sql_rows"])
     }
 
     /// Whether the SQL of the current step is meant to fail, or may.
-    pub fn expects_sql_error(&self) -> bool {
+    pub(crate) fn expects_sql_error(&self) -> bool {
         let Some(step) = self.current_step() else { return false };
         let has_error = step.query().is_some_and(|query| query.expected.error.is_some());
         has_error || step.refused.is_some() || step.may_fail || self.later_step_checks(&["sqlstate", "session_error"])
@@ -380,7 +380,7 @@ impl Script {
     }
 
     /// Makes a step the current one, not yet started.
-    pub fn go_to(&mut self, step: usize) {
+    pub(crate) fn go_to(&mut self, step: usize) {
         self.at = step;
         self.progress = StepProgress::NotStarted;
         self.hints = 0;
@@ -442,7 +442,7 @@ impl Script {
     }
 
     /// The current step if it is a text, else the last text before it.
-    pub fn latest_text_index(&self) -> Option<usize> {
+    pub(crate) fn latest_text_index(&self) -> Option<usize> {
         self.steps
             .iter()
             .take(self.current_index() + 1)
@@ -469,7 +469,7 @@ impl Script {
     }
 
     /// Records the time if the current step starts a chapter.
-    pub fn record_chapter(&mut self, now: Stamp) {
+    pub(crate) fn record_chapter(&mut self, now: Stamp) {
         let begins = self.current_step().is_some_and(|step| step.chapter.is_some());
         if begins && !self.is_fast_forwarding() && self.chapter_starts.last().is_none_or(|(at, _)| *at != self.at) {
             self.chapter_starts.push((self.at, now));

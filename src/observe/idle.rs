@@ -30,7 +30,7 @@ impl IdleMode {
     }
 
     /// An interval that has this period, and `idle_period` in idle mode.
-    pub fn interval_slowing_to(&self, period: Duration, idle_period: Duration) -> SlowingInterval {
+    pub(crate) fn interval_slowing_to(&self, period: Duration, idle_period: Duration) -> SlowingInterval {
         SlowingInterval {
             clock: skipping_interval(period),
             idle_period,

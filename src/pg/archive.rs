@@ -8,11 +8,11 @@ use replab_data::text::shell_quote;
 use crate::conf::{InvalidSetting, Setting};
 use crate::files::ARCHIVE_DIR;
 
-pub const ARCHIVE_MODE: &str = "archive_mode";
-pub const ARCHIVE_COMMAND: &str = "archive_command";
+pub(crate) const ARCHIVE_MODE: &str = "archive_mode";
+pub(crate) const ARCHIVE_COMMAND: &str = "archive_command";
 pub const RESTORE_COMMAND: &str = "restore_command";
 /// The directory in the store where `archive lose` keeps segments.
-pub const LOST_DIR: &str = "lost";
+pub(crate) const LOST_DIR: &str = "lost";
 /// A directory in the store that doesn't exist.
 const BROKEN_DIR: &str = "unmounted";
 

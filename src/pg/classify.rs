@@ -51,7 +51,7 @@ pub struct Classifier {
 
 impl Classifier {
     /// Consumes the next message. Returns the outcome once it is decided; later messages can't change it.
-    pub fn feed(&mut self, frame: Frame<'_>) -> Option<WriteOutcome> {
+    pub(crate) fn feed(&mut self, frame: Frame<'_>) -> Option<WriteOutcome> {
         match frame.tag {
             b'D' => self.level = parse_level(frame.body),
             b'C' => self.inserted = frame.body == EXPECTED_TAG,

@@ -286,7 +286,7 @@ pub fn standby_files(
 }
 
 /// The settings that name a recovery target.
-pub const RECOVERY_TARGETS: [&str; 5] = [
+pub(crate) const RECOVERY_TARGETS: [&str; 5] = [
     "recovery_target",
     "recovery_target_lsn",
     "recovery_target_name",

@@ -34,25 +34,25 @@ pub(crate) struct Facts {
     /// In the order in which the server reads them.
     pub lines: Vec<Line>,
     /// The settings that a line names, or whose value comes from a file or from the command line.
-    pub settings: Vec<SettingRow>,
+    settings: Vec<SettingRow>,
     /// When each file was last written, in whole seconds since 1970, by its path.
-    pub modified_at_s: BTreeMap<String, Option<i64>>,
+    modified_at_s: BTreeMap<String, Option<i64>>,
     /// The same for `pg_hba.conf`; None if it is missing.
-    pub hba_modified_at_s: Option<i64>,
-    pub hba_rules: Vec<HbaRule>,
-    pub has_standby_signal: bool,
+    hba_modified_at_s: Option<i64>,
+    hba_rules: Vec<HbaRule>,
+    has_standby_signal: bool,
 }
 
 /// A row of `pg_file_settings`. A syntax error has no name and no value.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct Line {
-    pub path: Option<String>,
+    path: Option<String>,
     pub number: Option<u32>,
-    pub name: Option<String>,
-    pub value: Option<String>,
-    pub error: Option<String>,
+    name: Option<String>,
+    value: Option<String>,
+    error: Option<String>,
     /// The session's value, which is all there is for an extension's setting that isn't in `pg_settings`.
-    pub current_value: Option<String>,
+    current_value: Option<String>,
 }
 
 /// A row of `pg_settings`.
@@ -60,30 +60,30 @@ pub(crate) struct Line {
 pub(crate) struct SettingRow {
     pub name: String,
     #[serde(rename = "setting")]
-    pub value: Option<String>,
-    pub reset_val: Option<String>,
-    pub boot_val: Option<String>,
-    pub unit: Option<String>,
-    pub vartype: String,
-    pub enumvals: Option<Vec<String>>,
-    pub min_val: Option<String>,
-    pub max_val: Option<String>,
-    pub context: String,
-    pub source: String,
+    value: Option<String>,
+    reset_val: Option<String>,
+    boot_val: Option<String>,
+    unit: Option<String>,
+    vartype: String,
+    enumvals: Option<Vec<String>>,
+    min_val: Option<String>,
+    max_val: Option<String>,
+    context: String,
+    source: String,
     pub sourcefile: Option<String>,
-    pub sourceline: Option<u32>,
-    pub short_desc: Option<String>,
-    pub category: Option<String>,
+    sourceline: Option<u32>,
+    short_desc: Option<String>,
+    category: Option<String>,
 }
 
 /// A row of `pg_hba_file_rules`. A line that can't be parsed has no `kind`.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct HbaRule {
-    pub number: Option<u32>,
-    pub kind: Option<String>,
-    pub text: String,
-    pub is_for_replication: bool,
-    pub error: Option<String>,
+    number: Option<u32>,
+    kind: Option<String>,
+    text: String,
+    is_for_replication: bool,
+    error: Option<String>,
 }
 
 /// A setting's name in lower case, and a value as a file spells it.
@@ -124,7 +124,7 @@ impl Line {
 }
 
 impl SettingRow {
-    pub(crate) fn needs_restart(&self) -> bool {
+    fn needs_restart(&self) -> bool {
         self.context == "postmaster"
     }
 
@@ -148,7 +148,7 @@ impl Facts {
     }
 
     /// The last line that sets the same setting, if that is a later one.
-    pub(crate) fn line_overriding(&self, index: usize) -> Option<&Line> {
+    fn line_overriding(&self, index: usize) -> Option<&Line> {
         let name = self.lines[index].name.as_ref()?;
         self.lines[index + 1..].iter().rfind(|later| later.sets(name))
     }

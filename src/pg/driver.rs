@@ -61,7 +61,7 @@ impl Driver {
     }
 
     /// Runs statements that return nothing.
-    pub async fn run(&self, text: &str) -> Result<(), ControlError> {
+    async fn run(&self, text: &str) -> Result<(), ControlError> {
         Ok(self.0.batch_execute(text).await?)
     }
 

@@ -4,7 +4,7 @@ pub use postgres_protocol::escape::escape_identifier as ident;
 use postgres_protocol::escape::escape_literal;
 
 /// An SQL string literal that doesn't depend on `standard_conforming_strings`.
-pub fn literal(text: &str) -> String {
+pub(crate) fn literal(text: &str) -> String {
     escape_literal(text).trim_start().to_owned()
 }
 
@@ -15,7 +15,7 @@ pub fn conninfo_value(value: &str) -> String {
 }
 
 /// A field of a passfile (manual, "The Password File"): `:` and `\` escaped by a backslash.
-pub fn passfile_field(value: &str) -> String {
+pub(crate) fn passfile_field(value: &str) -> String {
     value.replace('\\', "\\\\").replace(':', "\\:")
 }
 

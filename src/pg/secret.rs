@@ -66,7 +66,7 @@ impl Secret {
     ///
     /// It has one round of hashing. Thousands protect passwords that people chose, but 142 random bits can't be
     /// guessed, and 4,096 rounds cost each log-in of a server or of psql some 10 ms of CPU (measured, PostgreSQL 15).
-    pub fn scram_verifier(&self) -> io::Result<String> {
+    pub(crate) fn scram_verifier(&self) -> io::Result<String> {
         let salt: [u8; 16] = random_bytes()?;
         let salted = hmac(self.0.as_bytes(), &[&salt[..], &1_u32.to_be_bytes()].concat());
         let stored_key = Sha256::digest(hmac(&salted, b"Client Key"));
@@ -147,7 +147,7 @@ pub struct TemplateKey {
 
 impl TemplateKey {
     /// A new key that isn't stored.
-    pub fn random() -> io::Result<Self> {
+    pub(crate) fn random() -> io::Result<Self> {
         let secret = Secret::random()?;
         let verifier = Secret(secret.scram_verifier()?);
         Ok(Self { secret, verifier })

@@ -37,9 +37,9 @@ pub const LESSON_ROLE: &str = "replab_lesson";
 /// The database with the lab's tables.
 pub const DATABASE: &str = replab_data::names::LAB_DATABASE;
 /// A database that every server has.
-pub const MAINTENANCE_DATABASE: &str = "postgres";
+pub(crate) const MAINTENANCE_DATABASE: &str = "postgres";
 /// `application_name` of the control connection.
-pub const CONTROL_NAME: &str = replab_data::names::CONTROL_NAME;
+pub(crate) const CONTROL_NAME: &str = replab_data::names::CONTROL_NAME;
 
 /// The template's roles, database and tables, for psql in database `postgres`.
 ///

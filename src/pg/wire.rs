@@ -190,7 +190,7 @@ impl Wire {
     }
 
     /// The process id of its backend.
-    pub fn pid(&self) -> i32 {
+    pub(crate) fn pid(&self) -> i32 {
         self.pid
     }
 

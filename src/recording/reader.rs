@@ -77,7 +77,7 @@ impl<'a> Reader<'a> {
     }
 
     /// How many bytes have been read without an error.
-    pub fn offset(&self) -> usize {
+    pub(crate) fn offset(&self) -> usize {
         self.offset
     }
 

@@ -42,7 +42,7 @@ pub struct Subnet {
 }
 
 impl Subnet {
-    pub fn contains(&self, address: IpAddr) -> bool {
+    fn contains(&self, address: IpAddr) -> bool {
         let differ = match (self.first, address.to_canonical()) {
             (IpAddr::V4(first), IpAddr::V4(other)) => u128::from(first.to_bits() ^ other.to_bits()) << 96,
             (IpAddr::V6(first), IpAddr::V6(other)) => first.to_bits() ^ other.to_bits(),

@@ -22,7 +22,7 @@ pub fn set_dropping(socket: &impl AsFd, drops: bool) -> io::Result<()> {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn set_dropping(_: &impl AsFd, _: bool) -> io::Result<()> {
+fn set_dropping(_: &impl AsFd, _: bool) -> io::Result<()> {
     Err(io::Error::other("only Linux can do that"))
 }
 

@@ -16,75 +16,75 @@ use crate::sections::{ReportRow, ReportSection, format_seconds, section};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveReport {
     /// The lab's own `archive_mode`: "off" also if archiving was configured by hand.
-    pub mode: String,
+    mode: String,
     /// The size of its files, without base backups.
-    pub bytes: u64,
+    bytes: u64,
     /// The segments that it has, by timeline.
-    pub ranges: Vec<SegmentRun>,
+    ranges: Vec<SegmentRun>,
     /// Those that it lacks, although it has later ones.
-    pub holes: Vec<SegmentRun>,
+    holes: Vec<SegmentRun>,
     /// None if the store has nothing of the primary's history.
-    pub reach: Option<ReachReport>,
+    reach: Option<ReachReport>,
     /// The summaries of the problems and warnings that are about the archive.
-    pub warnings: Vec<String>,
+    warnings: Vec<String>,
 }
 
 /// Consecutive segments of one timeline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SegmentRun {
-    pub timeline: u32,
+    timeline: u32,
     /// The name of the first.
-    pub first: String,
-    pub segments: u64,
+    first: String,
+    segments: u64,
 }
 
 /// How far a restore gets; see [`Restorable`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReachReport {
-    pub backup: Option<String>,
-    pub until_ms: Option<u64>,
-    pub first_missing_segment: String,
-    pub ends_at_hole: bool,
-    pub newer_writes: Option<u64>,
-    pub is_exact: bool,
+    backup: Option<String>,
+    until_ms: Option<u64>,
+    first_missing_segment: String,
+    ends_at_hole: bool,
+    newer_writes: Option<u64>,
+    is_exact: bool,
     /// All of it as a sentence.
-    pub description: String,
+    description: String,
 }
 
 /// A base backup; see [`Backup`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupReport {
-    pub name: String,
+    name: String,
     /// The node that it was taken from; none if it was taken by hand.
-    pub node: Option<String>,
-    pub started_ms: u64,
-    pub finished_ms: u64,
-    pub timeline: u32,
+    node: Option<String>,
+    started_ms: u64,
+    finished_ms: u64,
+    timeline: u32,
     /// Where recovery begins, and from where it is consistent; none if it was taken by hand.
-    pub start_lsn: Option<String>,
-    pub end_lsn: Option<String>,
-    pub bytes: u64,
+    start_lsn: Option<String>,
+    end_lsn: Option<String>,
+    bytes: u64,
     /// Whether the store no longer has it.
-    pub removed: bool,
+    removed: bool,
 }
 
 /// A restored copy; see [`Restore`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreReport {
-    pub node: String,
-    pub backup: Option<String>,
-    pub by_hand: bool,
-    pub started_ms: u64,
-    pub finished_ms: Option<u64>,
+    node: String,
+    backup: Option<String>,
+    by_hand: bool,
+    started_ms: u64,
+    finished_ms: Option<u64>,
     /// The setting with its value; none for the end of the archive.
-    pub target: Option<String>,
-    pub restored_to_ms: Option<u64>,
+    target: Option<String>,
+    restored_to_ms: Option<u64>,
     /// The timeline that it recovered along, and where replay ended.
-    pub timeline: Option<u32>,
-    pub end_lsn: Option<String>,
+    timeline: Option<u32>,
+    end_lsn: Option<String>,
     /// The timeline that its promotion began.
-    pub promoted_to: Option<u32>,
-    pub writes: Option<RestoredWrites>,
+    promoted_to: Option<u32>,
+    writes: Option<RestoredWrites>,
 }
 
 /// The milliseconds since the lab was opened.

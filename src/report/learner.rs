@@ -38,9 +38,9 @@ pub struct LearnerReport {
 /// What a play of a drill has drawn.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrillReport {
-    pub seed: u64,
+    seed: u64,
     /// The name of the variant.
-    pub variant: String,
+    variant: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,11 +60,11 @@ pub struct QuestionReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskReport {
     /// The name of its step.
-    pub task: String,
+    task: String,
     /// Who reached the goal first; None if nobody did.
     pub solved_by: Option<Solver>,
     /// Whether the lab ran its solution before that.
-    pub solution_shown: bool,
+    solution_shown: bool,
     /// Whether the learner gave it up instead.
     #[serde(default)]
     pub given_up: bool,

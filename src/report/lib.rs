@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 
 /// The version of the JSON report. It is incremented if a field is removed or changes its meaning, which should not
 /// happen.
-pub const VERSION: u32 = 1;
+const VERSION: u32 = 1;
 
 /// The JSON report.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -133,58 +133,58 @@ pub struct Report {
 /// Committed transactions that aren't the lab's own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransactionsReport {
-    pub count: u64,
+    count: u64,
     /// False if some of the WAL couldn't be read, so that there may be more.
-    pub exact: bool,
-    pub tables: Vec<TableChanges>,
+    exact: bool,
+    tables: Vec<TableChanges>,
 }
 
 /// A fault while it lasted, in milliseconds since the lab was opened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultReport {
     /// One word like "cut", "frozen" or "down": docs/reference/report-format.md has them all.
-    pub kind: String,
+    kind: String,
     /// In words, with the nodes' names.
     pub what: String,
     /// When it began, as the lab saw it.
-    pub from_ms: u64,
+    from_ms: u64,
     /// When it ended; null if it never did.
     pub to_ms: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TimelineReport {
-    pub id: u32,
+    id: u32,
     /// The timeline that it forked from.
-    pub parent: Option<u32>,
+    parent: Option<u32>,
     /// The node that began the parent: two timelines may have the same number.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub parent_node: Option<String>,
+    parent_node: Option<String>,
     /// The LSN of the fork.
-    pub fork: Option<String>,
+    fork: Option<String>,
     /// The node that was promoted.
-    pub node: String,
+    node: String,
     /// Milliseconds since the lab began.
-    pub at_ms: u64,
+    at_ms: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HandoverReport {
     /// "failover" or "switchover".
-    pub kind: String,
+    kind: String,
     pub cause: String,
     /// The old primary.
-    pub old: Option<String>,
+    old: Option<String>,
     /// The new primary; none if the handover failed.
     pub new: Option<String>,
     /// What the times count from: "fault", "last good probe" or "last renewal" (of Patroni's lease) for a failover,
     /// "order" for a switchover.
-    pub from: String,
+    from: String,
     /// Its parts, in milliseconds.
     #[serde(flatten)]
-    pub split: PhaseTimes,
+    split: PhaseTimes,
     /// Why it failed.
-    pub failed: Option<String>,
+    failed: Option<String>,
     /// The unlogged tables, which are empty on the new primary.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unlogged_tables: Vec<String>,
@@ -196,36 +196,36 @@ pub struct HandoverReport {
 /// A node that rejoined as a standby.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RejoinReport {
-    pub node: String,
+    node: String,
     /// Milliseconds since the lab began.
-    pub at_ms: u64,
+    at_ms: u64,
     /// "straight", "rewound" or "rebuilt".
     #[serde(rename = "road")]
-    pub method: String,
+    method: String,
     /// Why a quicker method failed, if one was tried.
     #[serde(rename = "detour")]
-    pub fallback_reason: Option<String>,
+    fallback_reason: Option<String>,
     /// The LSN where its WAL diverged.
-    pub fork: Option<String>,
+    fork: Option<String>,
     /// The LSN where its own WAL ended.
-    pub end: Option<String>,
+    end: Option<String>,
     /// Rows of the writer that only this node had, and that were discarded; none if they could not be counted.
     #[serde(rename = "thrown_away")]
-    pub discarded: Option<WriteIds>,
+    discarded: Option<WriteIds>,
 }
 
 /// The writer's rows on a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NodeReport {
-    pub node: String,
+    node: String,
     /// Rows of the writer that are there, however their commits were answered.
-    pub rows: u64,
+    rows: u64,
     /// Acknowledged writes that are there.
-    pub present: u64,
+    present: u64,
     /// Acknowledged writes that are not.
-    pub missing: u64,
+    missing: u64,
     /// Why it could not be read; the counts are 0 then.
-    pub unreadable: Option<String>,
+    unreadable: Option<String>,
 }
 
 /// One side of a split brain.
@@ -248,7 +248,7 @@ pub struct WriteTotals {
     /// Acknowledged with a warning.
     pub acked_with_warning: u64,
     /// Refused.
-    pub failed: u64,
+    failed: u64,
     /// Without an answer.
     pub unknown: u64,
     /// Acknowledged, and missing on the primary at the last reading.
@@ -290,10 +290,10 @@ pub struct ExpectationTotals {
 pub struct StepReport {
     pub name: String,
     /// Its action, like "do" or "expect": docs/reference/report-format.md has them all.
-    pub kind: String,
+    kind: String,
     pub ok: bool,
     /// How long it took, in milliseconds.
-    pub ms: u64,
+    ms: u64,
     /// The evidence.
     pub detail: String,
 }

@@ -11,6 +11,6 @@ pub fn fnv(hash: u64, bytes: &[u8]) -> u64 {
 }
 
 /// Two lower-case hexadecimal digits for each byte.
-pub fn hex(bytes: &[u8]) -> String {
+pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

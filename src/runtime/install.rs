@@ -22,7 +22,7 @@ pub fn find_in_path(program: &str) -> Option<PathBuf> {
 }
 
 /// All programs of this name in the PATH, in its order.
-pub fn find_all_in_path(program: &str) -> Vec<PathBuf> {
+pub(crate) fn find_all_in_path(program: &str) -> Vec<PathBuf> {
     which::which_all(program).into_iter().flatten().collect()
 }
 
@@ -61,7 +61,7 @@ fn has_package(package_manager: &str, package: &str) -> bool {
 }
 
 /// The command that installs Docker, if this machine has none.
-pub fn docker_install_command() -> Option<String> {
+pub(crate) fn docker_install_command() -> Option<String> {
     if find_in_path("docker").is_some() {
         return None;
     }

@@ -174,7 +174,7 @@ pub fn to_labels(owner: &Owner) -> Vec<(String, String)> {
 }
 
 /// Reads the owner from labels; None if one is missing or malformed.
-pub fn from_labels<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<Owner> {
+pub(crate) fn from_labels<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<Owner> {
     let lab = value_of(label::LAB).filter(|id| is_lab_id(id))?;
     Some(Owner {
         lab: lab.to_owned(),
@@ -188,7 +188,7 @@ pub fn from_labels<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<Own
 }
 
 /// The kernel's boot id; empty if the system has none.
-pub fn boot_id() -> String {
+pub(crate) fn boot_id() -> String {
     let id = fs::read_to_string("/proc/sys/kernel/random/boot_id")
         .ok()
         .or_else(|| MAC_BOOT_ID.clone());

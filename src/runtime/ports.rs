@@ -25,7 +25,7 @@ pub struct Ports(BTreeMap<u16, UdpSocket>);
 
 impl Ports {
     /// Claims a free port. A program other than replab may still take it before it is used.
-    pub fn claim(&mut self) -> Result<u16> {
+    pub(crate) fn claim(&mut self) -> Result<u16> {
         self.claim_in_range(below_ephemeral_range())
     }
 
@@ -49,13 +49,13 @@ impl Ports {
     }
 
     /// Claims a released port again, unless this lab or another has it.
-    pub fn reclaim(&mut self, port: u16) {
+    pub(crate) fn reclaim(&mut self, port: u16) {
         if let Ok(reservation) = reserve(port) {
             self.0.insert(port, reservation);
         }
     }
 
-    pub fn release(&mut self, port: u16) {
+    pub(crate) fn release(&mut self, port: u16) {
         self.0.remove(&port);
     }
 }
@@ -67,7 +67,7 @@ fn reserve(port: u16) -> io::Result<UdpSocket> {
 }
 
 /// Whether no program listens on this port of 127.0.0.1 now.
-pub fn is_free(port: u16) -> bool {
+pub(crate) fn is_free(port: u16) -> bool {
     // The socket must not listen: a child that another thread is just starting holds a copy of it for a moment, and
     // would block the port.
     let bind = || {
@@ -80,7 +80,7 @@ pub fn is_free(port: u16) -> bool {
 
 /// Waits until the port is free, but not for long. Podman's monitor of a killed container holds its port for up to some
 /// seconds more.
-pub async fn wait_until_free(port: u16) {
+pub(crate) async fn wait_until_free(port: u16) {
     let polling = Polling::new(RELEASE_TIMEOUT, POLL_INTERVAL);
     while !is_free(port) && polling.retry().await {}
 }

@@ -142,7 +142,7 @@ impl ProcessRuntime {
     }
 
     /// None without [`Self::enable_services`].
-    pub fn services(&self) -> Option<&Services> {
+    pub(crate) fn services(&self) -> Option<&Services> {
         self.services.as_ref()
     }
 

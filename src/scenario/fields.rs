@@ -40,7 +40,7 @@ pub enum FieldKind {
 
 impl FieldKind {
     /// What is expected, for messages.
-    pub fn describe_expected_value(self) -> String {
+    pub(crate) fn describe_expected_value(self) -> String {
         match self {
             Self::Text => "a quoted string".to_owned(),
             Self::Texts => "a quoted string, or several in brackets".to_owned(),
@@ -81,7 +81,7 @@ pub struct TableSchema {
 }
 
 impl TableSchema {
-    pub fn field(&self, name: &str) -> Option<&Field> {
+    pub(crate) fn field(&self, name: &str) -> Option<&Field> {
         self.fields.iter().find(|field| field.name == name)
     }
 }
@@ -131,12 +131,12 @@ const TEXTS: [&str; 4] = ["say", "observe", "ask", "task"];
 const TOOLS: [&str; 5] = ["steps", "SQL", "time", "zoom", "help"];
 
 /// How many built-in solutions a lesson may have.
-pub const SOLUTIONS_MAX: u32 = 9;
+pub(crate) const SOLUTIONS_MAX: u32 = 9;
 
 /// Fields that may stand alone in a step, and then belong to the next one.
-pub const ANNOTATIONS: [&str; 3] = ["chapter", "hint", "note"];
+pub(crate) const ANNOTATIONS: [&str; 3] = ["chapter", "hint", "note"];
 
-pub static LESSON: TableSchema = TableSchema {
+pub(crate) static LESSON: TableSchema = TableSchema {
     what: "a lesson",
     fields: &[
         required_field("title", FieldKind::Text, "the lesson's title"),
@@ -256,7 +256,7 @@ static VARIANT: TableSchema = TableSchema {
 };
 
 /// The file of the shipped recipes.
-pub static RECIPES: TableSchema = TableSchema {
+pub(crate) static RECIPES: TableSchema = TableSchema {
     what: "a list of recipes",
     fields: &[OWN_RECIPES],
 };
@@ -304,7 +304,7 @@ static RECIPE: TableSchema = TableSchema {
     ],
 };
 
-pub static TOPOLOGY: TableSchema = TableSchema {
+pub(crate) static TOPOLOGY: TableSchema = TableSchema {
     what: "a topology",
     fields: &[
         optional_field("node", FieldKind::Tables(&NODE), "the nodes, upstream first"),
@@ -442,7 +442,7 @@ pub(crate) static WRITER: TableSchema = TableSchema {
     ],
 };
 
-pub static GOAL_QUERY: TableSchema = TableSchema {
+pub(crate) static GOAL_QUERY: TableSchema = TableSchema {
     what: "a goal's query",
     fields: &[
         optional_field(

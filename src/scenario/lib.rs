@@ -64,7 +64,7 @@ pub struct Scenario {
     /// How many built-in solutions its tasks have; in a drill, those of the drawn variant.
     pub solutions: u32,
     /// Whether it sends SQL of its own, in any version or solution.
-    pub has_own_sql: bool,
+    has_own_sql: bool,
 }
 
 macro_rules! shipped {

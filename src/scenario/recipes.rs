@@ -24,7 +24,7 @@ pub struct Recipe {
     /// One sentence that says what it is for; may be empty.
     pub purpose: String,
     /// The explanation (markdown); may be empty. It follows the commands if there is a purpose.
-    pub text: String,
+    text: String,
     /// The names of the shipped recipes that must be followed before it.
     pub needs: Vec<String>,
     /// The harm that it can do on a cluster in use (markdown); may be empty.

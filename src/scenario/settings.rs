@@ -7,7 +7,7 @@ use replab_data::units::{self, SIZES, TIMES};
 use crate::diagnostic::Severity;
 
 /// Refuses settings that PostgreSQL doesn't have or a lesson may not change. A name with a dot belongs to an extension.
-pub fn check_name(name: &str, allows_shell: bool) -> Result<(), String> {
+pub(crate) fn check_name(name: &str, allows_shell: bool) -> Result<(), String> {
     if is_setting_allowed(name) {
         return Ok(());
     }

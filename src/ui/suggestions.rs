@@ -47,7 +47,7 @@ pub struct Suggestions {
     /// What to say after the last one, until the user's next command.
     pub closing_text: String,
     /// What must hold for that text to be true.
-    pub closing_needs: Vec<Condition>,
+    closing_needs: Vec<Condition>,
     /// The index of the one that is shown; the length of the list if none is.
     pub at: usize,
     pub is_hidden: bool,

@@ -130,7 +130,7 @@ impl Panel {
     }
 
     /// The panel that a lesson points at, unless it points at a node.
-    pub fn for_highlight(target: &HighlightTarget) -> Option<Self> {
+    pub(crate) fn for_highlight(target: &HighlightTarget) -> Option<Self> {
         let HighlightTarget::Part(part) = target else {
             return None;
         };
@@ -155,7 +155,7 @@ impl Panel {
     }
 
     /// The lines with which the timeline or a graph shows everything, its frame included; None for other panels.
-    pub fn wanted_height(self, model: LabModel) -> Option<u16> {
+    pub(crate) fn wanted_height(self, model: LabModel) -> Option<u16> {
         match self {
             Self::Timeline => Some(crate::panels::timeline::needed_height(model)),
             Self::Lag | Self::Latency | Self::Throughput => Some(crate::panels::graphs::NEEDED_HEIGHT),

@@ -185,7 +185,7 @@ pub(super) fn draw_panel_frame<'a>(
 }
 
 /// The widest note that fits in the corner of a frame, next to the title.
-pub(super) fn max_corner_note_width(area: Rect) -> usize {
+fn max_corner_note_width(area: Rect) -> usize {
     usize::from(area.width).saturating_sub(23)
 }
 

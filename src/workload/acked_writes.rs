@@ -14,7 +14,7 @@ const MAX_ACKS_PER_CLIENT: usize = 1_024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct AckRecord {
     pub(super) seq: u64,
-    pub(super) at: Instant,
+    at: Instant,
     /// Its position among the client's acknowledged writes, from 1. Failed writes have numbers too.
     count: u64,
 }

@@ -332,7 +332,7 @@ pub(crate) struct RuntimePreview {
     /// That Docker is stopped or isn't ready, and what to do about it.
     pub docker_notice: Option<String>,
     /// Whether a lab will wait for that engine.
-    pub waits_for_docker: bool,
+    waits_for_docker: bool,
 }
 
 /// Returns the runtime preview, which of these lessons lack their PostgreSQL version, and what `replab clean` would

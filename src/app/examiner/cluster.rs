@@ -22,7 +22,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A handle to the lab running in this process.
 #[derive(Clone)]
-pub struct LabHandle {
+pub(crate) struct LabHandle {
     pub states: watch::Receiver<Arc<Lab>>,
     pub inbox: mpsc::Sender<Event>,
     /// For SQL that the journal need not show.
@@ -34,7 +34,7 @@ pub(super) type ControlOfNode = dyn Fn(&NodeName) -> Result<Control, String> + S
 
 impl LabHandle {
     /// The state at the last tick.
-    pub fn lab(&self) -> Arc<Lab> {
+    pub(crate) fn lab(&self) -> Arc<Lab> {
         Arc::clone(&self.states.borrow())
     }
 

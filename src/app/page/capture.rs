@@ -26,7 +26,7 @@ const SLOWED_EVENTS: usize = 8;
 /// A text, and the index of the frame at which playback pauses for it.
 pub(super) struct PausePoint {
     pub step: usize,
-    pub frame: usize,
+    frame: usize,
     pub words: LessonText,
 }
 

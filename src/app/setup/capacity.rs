@@ -18,7 +18,7 @@ const MIN_FREE_BYTES: u64 = 512 * MIB;
 const OPEN_FILES: u64 = 1024;
 
 /// Bytes that must be free for a lab whose writer pauses below `disk_floor` free bytes; 0 means that it never does.
-pub(crate) fn required_free_bytes(disk_floor: u64) -> u64 {
+fn required_free_bytes(disk_floor: u64) -> u64 {
     if disk_floor == 0 {
         return MIN_FREE_BYTES;
     }

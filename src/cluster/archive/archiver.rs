@@ -36,7 +36,7 @@ worded! {
 
 impl ArchiverState {
     /// Whether `pg_wal` grows because of it.
-    pub fn is_warning(self) -> bool {
+    pub(crate) fn is_warning(self) -> bool {
         matches!(self, Self::Behind | Self::Stalled | Self::Failing)
     }
 }
@@ -68,7 +68,7 @@ pub struct ArchiveActivity {
 }
 
 impl ArchiveActivity {
-    pub fn is_unused(&self) -> bool {
+    pub(crate) fn is_unused(&self) -> bool {
         *self == Self::default()
     }
 }

@@ -23,11 +23,11 @@ const MAX_STARTS: u64 = 4_096;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SegmentStart {
     /// The last sample before it.
-    pub at: Stamp,
+    pub(crate) at: Stamp,
     /// The acknowledged writes in earlier segments.
-    pub acked: u64,
+    acked: u64,
     /// Whether no write was acknowledged between the samples around it.
-    pub is_exact: bool,
+    is_exact: bool,
 }
 
 /// A sample of the primary.
@@ -57,12 +57,12 @@ pub struct SegmentStarts {
 
 impl SegmentStarts {
     /// The start of the segment with this number, if the lab saw it.
-    pub fn get(&self, number: u64) -> Option<SegmentStart> {
+    pub(crate) fn get(&self, number: u64) -> Option<SegmentStart> {
         self.by_number.get(&number).copied()
     }
 
     /// Each segment's number, and from when on the lab saw it being written; the oldest first.
-    pub fn times(&self) -> impl DoubleEndedIterator<Item = (u64, Stamp)> {
+    pub(crate) fn times(&self) -> impl DoubleEndedIterator<Item = (u64, Stamp)> {
         let next = self.by_number.keys().next();
         let first = self
             .first

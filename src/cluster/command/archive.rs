@@ -61,7 +61,7 @@ fn parse_limit(args: &str) -> Result<ArchiveCommand, ArgumentError> {
 }
 
 impl ArchiveCommand {
-    pub fn facts(&self) -> CommandFacts {
+    pub(crate) fn facts(&self) -> CommandFacts {
         let facts = match self {
             Self::Status => CommandFacts {
                 read_only: true,

@@ -108,7 +108,7 @@ impl Argument for Segment {
 
 /// Why arguments don't fit a form of their command.
 #[derive(Debug, Default)]
-pub struct ArgumentError {
+pub(crate) struct ArgumentError {
     /// The arguments from the one that doesn't fit; empty if one is missing, or if all were read.
     unread: String,
     /// The keywords that could stand there.

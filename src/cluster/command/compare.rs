@@ -27,7 +27,7 @@ fn parse_subject(args: &str) -> Result<CompareCommand, ArgumentError> {
 }
 
 impl CompareCommand {
-    pub fn facts(self) -> CommandFacts {
+    pub(crate) fn facts(self) -> CommandFacts {
         let tries_rules = self.0 == ComparisonSubject::Rules;
         let scope = if self.0 == ComparisonSubject::Regions {
             CommandScope::Lab

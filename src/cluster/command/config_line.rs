@@ -15,7 +15,7 @@ pub enum ConfigFile {
 }
 
 impl ConfigFile {
-    pub const ALL: [Self; 3] = [Self::Settings, Self::Hba, Self::StandbySignal];
+    pub(crate) const ALL: [Self; 3] = [Self::Settings, Self::Hba, Self::StandbySignal];
 
     /// Its name in the data directory.
     pub fn file_name(self) -> &'static str {
@@ -28,7 +28,7 @@ impl ConfigFile {
 }
 
 /// The value without the single quotes around it, if it has them.
-pub fn unquoted(value: &str) -> &str {
+pub(crate) fn unquoted(value: &str) -> &str {
     value
         .strip_prefix('\'')
         .and_then(|v| v.strip_suffix('\''))
@@ -36,7 +36,7 @@ pub fn unquoted(value: &str) -> &str {
 }
 
 /// The setting that says where a standby streams from (see "Standby Servers" under "Replication").
-pub const UPSTREAM: &str = "primary_conninfo";
+pub(crate) const UPSTREAM: &str = "primary_conninfo";
 /// The keys that a connection string may have: none reads a file or leads out of the lab.
 const CONNINFO_KEYS: [&str; 5] = ["application_name", "host", "password", "port", "user"];
 /// Allowed authentication methods. `trust` would admit every user of this machine.
@@ -44,7 +44,7 @@ const METHODS: [&str; 4] = ["md5", "peer", "reject", "scram-sha-256"];
 
 /// Refuses a line that an untrusted lesson may not write: it must have the file's own form, read no other file and not
 /// admit clients without authentication.
-pub fn validate_config_line(file: ConfigFile, line: &str) -> Result<(), String> {
+pub(crate) fn validate_config_line(file: ConfigFile, line: &str) -> Result<(), String> {
     if line.contains(|c: char| c.is_control() || c == '#') {
         return Err("write one line, without a comment".to_owned());
     }
@@ -95,14 +95,14 @@ fn is_dotless_hostname(host: &str) -> bool {
 }
 
 /// The node whose address `{to NODE}` stands for.
-pub fn conninfo_node(line: &str) -> Option<NodeName> {
+pub(crate) fn conninfo_node(line: &str) -> Option<NodeName> {
     let (_, rest) = line.split_once("{to ")?;
     let (name, _) = rest.split_once('}')?;
     name.parse().ok()
 }
 
 /// The name and the unquoted value of a line `name = 'value'` of postgresql.conf.
-pub fn parse_conf_assignment(line: &str) -> Option<(&str, &str)> {
+pub(crate) fn parse_conf_assignment(line: &str) -> Option<(&str, &str)> {
     let (name, value) = line.split_once('=')?;
     let name = name.trim();
     let value = unquoted(value.trim());

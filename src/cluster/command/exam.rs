@@ -23,7 +23,7 @@ spellings! {
     }
 }
 
-pub fn parse(text: &str) -> Result<ExamCommand, ArgumentError> {
+fn parse(text: &str) -> Result<ExamCommand, ArgumentError> {
     let (trial, rest) = ArgCursor(text).parse_next_word()?;
     let is_plain =
         |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-,".contains(c));
@@ -57,7 +57,7 @@ impl ExamCommand {
             .flat_map(|(_, hosts)| hosts.split(','))
     }
 
-    pub fn facts(&self) -> CommandFacts {
+    pub(crate) fn facts(&self) -> CommandFacts {
         CommandFacts {
             scope: CommandScope::Lab,
             cuts_links: self.0 == Trial::Cut,

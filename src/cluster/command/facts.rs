@@ -77,7 +77,7 @@ pub struct CommandFacts {
     /// Whether it moves standbys to another upstream.
     pub repoints: bool,
     /// Whether it changes settings of servers, so that earlier samples of them may be wrong.
-    pub configures: bool,
+    pub(crate) configures: bool,
     /// Whether it cuts standbys off for moments.
     pub cuts_links: bool,
     /// Whether it changes subscriptions, or writes rows that they carry.
@@ -102,7 +102,7 @@ pub struct CommandFacts {
 
 impl CommandFacts {
     /// The facts of a command that changes the processes of one existing node.
-    pub fn with_process_effect(effect: ProcessEffect, node: &NodeName) -> Self {
+    pub(crate) fn with_process_effect(effect: ProcessEffect, node: &NodeName) -> Self {
         Self {
             names: vec![node.clone()],
             process_effect: Some((effect, node.clone())),
@@ -112,7 +112,7 @@ impl CommandFacts {
     }
 
     /// The facts of a command that names nodes and leaves their processes alone.
-    pub fn naming_nodes(names: &[&NodeName]) -> Self {
+    pub(crate) fn naming_nodes(names: &[&NodeName]) -> Self {
         Self {
             names: names.iter().map(|n| (*n).clone()).collect(),
             ..Self::default()
@@ -154,7 +154,7 @@ impl CommandFacts {
     }
 
     /// Whether it ends processes of this node, or may do so as a side effect.
-    pub fn may_terminate_node(&self, node: &NodeName) -> bool {
+    pub(crate) fn may_terminate_node(&self, node: &NodeName) -> bool {
         self.starts_node(node)
             || matches!(
                 self.effect_on(node),
@@ -165,7 +165,7 @@ impl CommandFacts {
 
 impl Command {
     /// Whether it may commit changes that aren't in the ledger.
-    pub fn may_write_rows(&self) -> bool {
+    pub(crate) fn may_write_rows(&self) -> bool {
         let command = self.split_group().1;
         if let Self::SharedRows(command) = command {
             return !command.facts().read_only;
@@ -174,7 +174,7 @@ impl Command {
     }
 
     /// Whether it runs SQL or a script that isn't the lab's.
-    pub fn runs_own_text(&self) -> bool {
+    pub(crate) fn runs_own_text(&self) -> bool {
         matches!(
             self.split_group().1,
             Self::Lab(LabCommand::Sql(_))
@@ -213,7 +213,7 @@ impl Command {
     }
 
     /// Whether it may affect the commit latency other than through the rule, the commit level or the links.
-    pub fn may_disturb_commits(&self) -> bool {
+    pub(crate) fn may_disturb_commits(&self) -> bool {
         !matches!(
             self.split_group().1,
             Self::Rule(_)

@@ -42,7 +42,7 @@ const PREPOSITIONS: [(&str, &[&str]); 2] = [
 ];
 
 impl GroupCommand {
-    pub fn facts(&self) -> CommandFacts {
+    pub(crate) fn facts(&self) -> CommandFacts {
         self.command.facts()
     }
 

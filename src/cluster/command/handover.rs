@@ -43,7 +43,7 @@ spellings! {
 }
 
 impl HandoverCommand {
-    pub fn facts(&self) -> CommandFacts {
+    pub(crate) fn facts(&self) -> CommandFacts {
         let handover = CommandFacts {
             primary_effect: PrimaryEffect::Changes,
             needs_engine: true,

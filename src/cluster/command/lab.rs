@@ -47,7 +47,7 @@ spellings! {
 }
 
 impl LabCommand {
-    pub fn facts(&self) -> CommandFacts {
+    pub(crate) fn facts(&self) -> CommandFacts {
         match self {
             Self::Heartbeat(_) => CommandFacts {
                 scope: CommandScope::EachGroup,

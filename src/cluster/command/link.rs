@@ -50,7 +50,7 @@ spellings! {
 }
 
 impl LinkCommand {
-    pub fn facts(&self) -> CommandFacts {
+    pub(crate) fn facts(&self) -> CommandFacts {
         let about = |which: &LinkSelector| {
             let nodes: Vec<&NodeName> = which
                 .named_ends()

@@ -98,7 +98,7 @@ pub fn repair_command(patroni: &Patroni, service: &Service) -> Option<Command> {
 }
 
 impl PatroniCommand {
-    pub fn facts(&self) -> CommandFacts {
+    pub(crate) fn facts(&self) -> CommandFacts {
         let with_effect = |effect, node| CommandFacts {
             observed_on: NodeScope::TargetAndUpstream,
             ..CommandFacts::with_process_effect(effect, node)

@@ -51,7 +51,7 @@ spellings! {
 }
 
 impl RegionCommand {
-    pub fn facts(&self) -> CommandFacts {
+    pub(crate) fn facts(&self) -> CommandFacts {
         let observed_on = if matches!(self, Self::Region(RegionAction::Heal, _)) {
             NodeScope::AllNodes
         } else {

@@ -36,7 +36,7 @@ spellings! {
 }
 
 impl RestoreCommand {
-    pub fn facts(&self) -> CommandFacts {
+    pub(crate) fn facts(&self) -> CommandFacts {
         match self {
             Self::Backup { from, .. } => CommandFacts {
                 names: Vec::from_iter(from.clone()),
@@ -62,7 +62,7 @@ impl RestoreCommand {
     }
 
     /// Whether `given` does what this one asks for. What this one leaves to a default, `given` may name.
-    pub fn is_equivalent(&self, given: &Self) -> bool {
+    pub(crate) fn is_equivalent(&self, given: &Self) -> bool {
         match (self, given) {
             (
                 Self::Backup { name, from },

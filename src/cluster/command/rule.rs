@@ -27,7 +27,7 @@ spellings! {
 }
 
 impl RuleCommand {
-    pub fn facts(&self) -> CommandFacts {
+    pub(crate) fn facts(&self) -> CommandFacts {
         CommandFacts {
             configures: matches!(self, Self::Sync(_)),
             ..CommandFacts::default()

@@ -53,7 +53,7 @@ impl SharedRowsCommand {
     }
 
     /// Whether another command does the same: a comparison and a repair have no direction.
-    pub fn is_equivalent(&self, other: &Self) -> bool {
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
         let [a, b] = other.named_groups().clone();
         let reversed = match other {
             Self::Diff { table, .. } => Self::Diff {
@@ -70,7 +70,7 @@ impl SharedRowsCommand {
         self == other || *self == reversed
     }
 
-    pub fn facts(&self) -> CommandFacts {
+    pub(crate) fn facts(&self) -> CommandFacts {
         let read_only = matches!(self, Self::Diff { .. });
         let needs_confirmation = matches!(self, Self::Resolve { .. });
         CommandFacts {

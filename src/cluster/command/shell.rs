@@ -20,7 +20,7 @@ spellings! {
 }
 
 impl ShellCommand {
-    pub fn facts(&self) -> CommandFacts {
+    pub(crate) fn facts(&self) -> CommandFacts {
         let Self::Run { node, .. } = self;
         CommandFacts {
             needs_engine: true,

@@ -53,7 +53,7 @@ spellings! {
 }
 
 impl SubscriptionCommand {
-    pub fn facts(&self) -> CommandFacts {
+    pub(crate) fn facts(&self) -> CommandFacts {
         match self {
             Self::Reconnect => CommandFacts {
                 validated_against: NodeScope::AllNodes,

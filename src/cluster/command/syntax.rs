@@ -23,7 +23,7 @@ pub struct CommandSpec {
 #[derive(Debug)]
 pub struct VerbProperties {
     /// Whether it takes a server or a link down, or discards data. Only an obvious typing error is corrected to it.
-    pub is_destructive: bool,
+    pub(crate) is_destructive: bool,
     /// Whether its whole result is a state that the screen draws: the rule, a node's state or role, a link's faults, or
     /// the watched rows. Any other command has a result that must be read.
     pub only_sets_drawn_state: bool,
@@ -31,7 +31,7 @@ pub struct VerbProperties {
     /// changes that text, and someone who only watches the lab doesn't see it.
     pub free_text_from: Option<usize>,
     /// The words that the prompt offers for the arguments at these positions. Node names follow from the usage.
-    pub keywords: &'static [(Range<usize>, &'static [&'static str])],
+    pub(crate) keywords: &'static [(Range<usize>, &'static [&'static str])],
 }
 
 impl VerbProperties {

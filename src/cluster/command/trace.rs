@@ -18,7 +18,7 @@ spellings! {
 impl TraceCommand {
     /// The transaction changes no table, so it only observes the lab.
     #[expect(clippy::unused_self, reason = "every family has this method")]
-    pub fn facts(self) -> CommandFacts {
+    pub(crate) fn facts(self) -> CommandFacts {
         CommandFacts {
             traces: true,
             read_only: true,

@@ -26,7 +26,7 @@ spellings! {
 
 impl WatchCommand {
     #[expect(clippy::unused_self, reason = "every family has this method")]
-    pub fn facts(&self) -> CommandFacts {
+    pub(crate) fn facts(&self) -> CommandFacts {
         CommandFacts {
             changes_watch: true,
             read_only: true,

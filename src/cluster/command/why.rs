@@ -21,7 +21,7 @@ spellings! {
 }
 
 impl WhyCommand {
-    pub fn facts(&self) -> CommandFacts {
+    pub(crate) fn facts(&self) -> CommandFacts {
         let facts = match self {
             Self::Cluster => CommandFacts {
                 scope: CommandScope::EachGroup,

@@ -22,7 +22,7 @@ const STALL_THRESHOLD_MS: u64 = 500;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AutoFailover {
     /// Silence for this long counts as death.
-    pub timeout_ms: u64,
+    pub(crate) timeout_ms: u64,
     /// Whether the old primary is killed before another is promoted.
     pub fence: bool,
     /// Whether an election accepts fewer answers than it needs.
@@ -115,13 +115,13 @@ pub struct Detector {
 
 impl Detector {
     /// Forgets all probes: there is another primary, or the detector was off.
-    pub fn reset(&mut self, now: Stamp) {
+    pub(crate) fn reset(&mut self, now: Stamp) {
         self.states.clear();
         self.evaluated_at = now;
     }
 
     /// Resets the lag timers: while a standby is being repointed, its lag says nothing about the primary.
-    pub fn reset_lag_timers(&mut self, now: Stamp) {
+    pub(crate) fn reset_lag_timers(&mut self, now: Stamp) {
         for state in self.states.values_mut() {
             state.caught_up_at = Some(now);
         }
@@ -182,7 +182,7 @@ impl Detector {
 
     /// Whether the primary is dead, and why. Call it often: a gap between two calls shows that replab itself was
     /// stalled.
-    pub fn detect_primary_failure(
+    pub(crate) fn detect_primary_failure(
         &mut self,
         now: Stamp,
         primary: &NodeName,
@@ -231,7 +231,7 @@ impl Detector {
     }
 
     /// Whether a standby answered its last probe and lacked no WAL.
-    pub fn is_caught_up(&self, standby: &NodeName) -> bool {
+    pub(crate) fn is_caught_up(&self, standby: &NodeName) -> bool {
         self.states
             .get(standby)
             .is_some_and(|state| state.answered_at.is_some() && state.refused_since.is_none() && !state.is_lagging)
@@ -239,7 +239,7 @@ impl Detector {
 
     /// Milliseconds until the primary counts as dead, and why it will, once it (or each of its standbys) has missed
     /// some probes.
-    pub fn time_to_detection(
+    pub(crate) fn time_to_detection(
         &self,
         now: Stamp,
         primary: &NodeName,

@@ -14,9 +14,9 @@ use crate::{Group, Model, ModelMut, Node};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokenLinks {
     /// The link to its clients.
-    pub clients: Option<Stamp>,
+    clients: Option<Stamp>,
     /// The links to all of its standbys.
-    pub standbys: Option<Stamp>,
+    standbys: Option<Stamp>,
 }
 
 /// Updates since when faults last, and whether the writer is idle during a handover.
@@ -69,7 +69,7 @@ fn forget_past_faults(model: &mut ModelMut) {
 }
 
 /// Whether a command in progress may stop this node's processes, so that their exit is expected.
-pub fn may_stop_node(model: Model, command: &Command, node: &NodeName) -> bool {
+pub(crate) fn may_stop_node(model: Model, command: &Command, node: &NodeName) -> bool {
     let replaced = |h: &Handover| {
         let handover_command = model.shared.ops.get(&h.op).and_then(|op| op.command.as_ref());
         handover_command == Some(command) && h.old.as_ref() == Some(node)
@@ -83,7 +83,7 @@ impl Group {
     /// When the fault began for which the primary is replaced, if the lab injected it. A primary that is cut off from
     /// its standbys still serves its clients. So that fault counts only if it causes the failover, not if the primary
     /// died of something else later.
-    pub fn fault_start(&self, cause: FailoverCause) -> Option<Stamp> {
+    pub(crate) fn fault_start(&self, cause: FailoverCause) -> Option<Stamp> {
         let primary = self.primary_node()?;
         let BrokenLinks { clients, standbys } = self.broken_links;
         let taken_down_at = self.fault_at.get(&primary.name).copied();

@@ -16,12 +16,12 @@ use crate::replication::sync_candidates::unique_names;
 pub struct Election<'a> {
     /// The rule as it worked on the old primary, so without that one's name (`SyncRule::effective_on`); None if the lab
     /// doesn't understand it.
-    pub rule: Option<&'a SyncRule>,
+    pub(crate) rule: Option<&'a SyncRule>,
     /// All standbys of the lab, in the order they are shown.
-    pub standbys: &'a [NodeName],
-    pub answers: &'a [PollAnswer],
+    pub(crate) standbys: &'a [NodeName],
+    pub(crate) answers: &'a [PollAnswer],
     /// Standbys that stay behind on purpose. One is elected only if it has more WAL than all others.
-    pub delayed: &'a [NodeName],
+    pub(crate) delayed: &'a [NodeName],
 }
 
 /// The result of an election.
@@ -48,7 +48,7 @@ pub enum ElectionResult {
 
 impl Election<'_> {
     /// Elects a standby. With `allow_loss` a single answer is enough.
-    pub fn elect(&self, allow_loss: bool) -> ElectionResult {
+    pub(crate) fn elect(&self, allow_loss: bool) -> ElectionResult {
         if self.standbys.is_empty() {
             return ElectionResult::NoStandby;
         }
@@ -83,7 +83,7 @@ impl Election<'_> {
     }
 
     /// Why `chosen` may lack writes under a durability guarantee; None if it surely has them all.
-    pub fn data_loss_risk_reason(&self, chosen: &NodeName) -> Option<String> {
+    pub(crate) fn data_loss_risk_reason(&self, chosen: &NodeName) -> Option<String> {
         let Some(rule) = self.rule else {
             return Some("the lab doesn't understand the current rule".to_owned());
         };
@@ -161,7 +161,7 @@ impl Election<'_> {
 }
 
 /// "only 1 of the 2 required standbys answered"
-pub fn describe_missing_quorum(have: usize, need: usize) -> String {
+pub(crate) fn describe_missing_quorum(have: usize, need: usize) -> String {
     format!(
         "only {have} of the {need} required {} answered",
         pluralize(need as u64, "standby")

@@ -114,7 +114,7 @@ pub struct Handover {
 pub struct PhaseTimes {
     /// For how long commits had been blocked before the fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub blocked_ms: Option<f64>,
+    blocked_ms: Option<f64>,
     /// Until the fault was detected; for a switchover, until the old primary was down.
     pub detection_ms: Option<f64>,
     /// Until the new primary was chosen, fencing included.
@@ -131,12 +131,12 @@ pub struct PhaseTimes {
 
 impl Handover {
     /// When the fault was detected; until then, when the handover began.
-    pub fn detected_or_started_at(&self) -> Stamp {
+    pub(crate) fn detected_or_started_at(&self) -> Stamp {
         self.detected.unwrap_or(self.started_at)
     }
 
     /// When the time without writes began.
-    pub fn writes_stopped_at(&self) -> Stamp {
+    pub(crate) fn writes_stopped_at(&self) -> Stamp {
         self.blocked_since.unwrap_or(self.started_at)
     }
 
@@ -156,7 +156,7 @@ impl Handover {
     }
 
     /// The names of the first three phases.
-    pub fn phase_names(&self) -> [&'static str; 3] {
+    pub(crate) fn phase_names(&self) -> [&'static str; 3] {
         match self.kind {
             HandoverKind::Failover(_) if self.by_patroni => ["lease", "election", "promotion"],
             HandoverKind::Switchover if self.by_patroni => ["stop", "election", "promotion"],

@@ -17,7 +17,7 @@ pub(super) fn unrepointed_standbys(model: Model, old: &NodeName, new: &NodeName)
 
 /// Remembers and reports standbys that still follow the old primary. `missed`: those that couldn't be repointed or
 /// didn't follow in time, and why.
-pub fn record_unrepointed_standbys(
+pub(crate) fn record_unrepointed_standbys(
     model: &mut ModelMut,
     old: &NodeName,
     new: &NodeName,

@@ -27,7 +27,7 @@ impl Group {
     }
 
     /// The indexes of the timelines that led to this one, oldest first, and its own.
-    pub fn timeline_ancestry(&self, timeline_index: usize) -> Vec<usize> {
+    pub(crate) fn timeline_ancestry(&self, timeline_index: usize) -> Vec<usize> {
         let parent_of = |index: &usize| self.timelines.get(*index)?.parent_index.filter(|parent| parent < index);
         let mut ancestry: Vec<usize> = successors(Some(timeline_index), parent_of).collect();
         ancestry.reverse();
@@ -94,7 +94,7 @@ impl Group {
     }
 
     /// Whether WAL positions of two nodes can be compared: one history is the other's, or leads to it. True if unknown.
-    pub fn are_lsns_comparable(&self, a: &Node, b: &Node) -> bool {
+    pub(crate) fn are_lsns_comparable(&self, a: &Node, b: &Node) -> bool {
         let Some(a) = a.history else { return true };
         let Some(b) = b.history else { return true };
 
@@ -118,14 +118,14 @@ impl Group {
     /// Records that a standby was seen on a timeline. It has followed its upstreams there, if one of them has that
     /// timeline in its history. If the number isn't new to it, it keeps its own history, even if another history has
     /// that number too.
-    pub fn record_standby_timeline(&mut self, name: &NodeName, timeline: u32) {
+    pub(crate) fn record_standby_timeline(&mut self, name: &NodeName, timeline: u32) {
         if self.node(name).is_some_and(Node::is_standby) {
             self.advance_history(name, timeline);
         }
     }
 
     /// Moves a node's history on to a timeline that it was on while it still was a standby of its upstream.
-    pub fn advance_history(&mut self, name: &NodeName, timeline: u32) {
+    pub(crate) fn advance_history(&mut self, name: &NodeName, timeline: u32) {
         let Some(node) = self.node(name) else { return };
         let Some(own) = node.history else { return };
         if self.timelines.get(own).is_none_or(|t| t.id >= timeline) {
@@ -140,14 +140,14 @@ impl Group {
     }
 
     /// Records which history a node's data belongs to.
-    pub fn set_history(&mut self, name: &NodeName, history: Option<usize>) {
+    pub(crate) fn set_history(&mut self, name: &NodeName, history: Option<usize>) {
         if let Some(node) = self.node_mut(name) {
             node.history = history;
         }
     }
 
     /// Records that a node's data belongs to the same history as another's.
-    pub fn copy_history(&mut self, name: &NodeName, other: &NodeName) {
+    pub(crate) fn copy_history(&mut self, name: &NodeName, other: &NodeName) {
         let history = self.node(other).and_then(|n| n.history);
         self.set_history(name, history);
     }

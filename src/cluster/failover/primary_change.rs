@@ -127,7 +127,7 @@ pub(super) fn record(model: &mut ModelMut, new: &NodeName, kind: ChangeKind) {
 
 /// Call this when a node has begun a timeline, or more is known about its fork. If the lab's primary does that without
 /// a promotion by the lab, it has been restored or has resumed.
-pub fn follow_timeline(model: &mut ModelMut, name: &NodeName) {
+pub(crate) fn follow_timeline(model: &mut ModelMut, name: &NodeName) {
     let history = model.node(name).and_then(|node| node.history);
     if model.primary.as_ref() != Some(name) || history.is_none() {
         return;
@@ -166,7 +166,7 @@ impl Group {
     }
 
     /// The history that this server had as the primary.
-    pub fn last_primary_history(&self) -> Option<usize> {
+    pub(crate) fn last_primary_history(&self) -> Option<usize> {
         match self.primary_changes.last() {
             Some(change) => change.history,
             None => (!self.timelines.is_empty()).then_some(0),
@@ -180,7 +180,7 @@ impl Group {
     }
 
     /// Whether the lab has since gone back to the very history that this change had left, and so had all its commits again.
-    pub fn has_returned_after(&self, change: &PrimaryChange) -> bool {
+    pub(crate) fn has_returned_after(&self, change: &PrimaryChange) -> bool {
         let mut later = self.primary_changes.iter().filter(|later| later.at > change.at);
         change.old_history.is_some() && later.any(|later| later.history == change.old_history)
     }
@@ -194,7 +194,7 @@ impl Group {
     }
 
     /// What the new primary lacks of the writes that the old one had acknowledged to the lab's clients.
-    pub fn estimate_loss_by(&self, change: &PrimaryChange) -> LossEstimate {
+    pub(crate) fn estimate_loss_by(&self, change: &PrimaryChange) -> LossEstimate {
         if self.is_lossless_switchover(change) {
             return LossEstimate::Nothing;
         }
@@ -205,7 +205,7 @@ impl Group {
     }
 
     /// The lab's own switchover waits for all WAL, but Patroni's may promote a standby that is behind.
-    pub fn is_lossless_switchover(&self, change: &PrimaryChange) -> bool {
+    pub(crate) fn is_lossless_switchover(&self, change: &PrimaryChange) -> bool {
         let has_gap = || {
             self.missing_writes_after(change)
                 .is_some_and(|missing| missing.bytes > 0)

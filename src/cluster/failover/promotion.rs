@@ -27,7 +27,7 @@ impl Group {
 
 /// The writer logs in to the next primary, and holds back until that accepts writes: a login takes longer than
 /// promoting a small server.
-pub fn prepare_writer(model: Model, next: &NodeName) -> Vec<Effect> {
+pub(crate) fn prepare_writer(model: Model, next: &NodeName) -> Vec<Effect> {
     if !model.writer.follows {
         return Vec::new();
     }
@@ -166,7 +166,7 @@ impl Model<'_> {
 }
 
 /// The reason that the ledger gives for the old primary's lost writes.
-pub fn describe_split_brain(old: &NodeName, new: &NodeName) -> String {
+pub(crate) fn describe_split_brain(old: &NodeName, new: &NodeName) -> String {
     format!("{old} and {new} were both primaries (split brain)")
 }
 
@@ -221,7 +221,7 @@ pub fn become_primary(
 /// Records that a node began a timeline. It is taken to have been on the one before, even if no sample showed it there.
 /// Numbers aren't unique: two standbys promoted off one timeline use the same, and a node that rejoined in between may
 /// begin several with one number.
-pub fn start_timeline(
+pub(crate) fn start_timeline(
     model: &mut ModelMut,
     name: &NodeName,
     timeline: u32,

@@ -34,7 +34,7 @@ impl Group {
     }
 
     /// How much of a timeline a server had at its last sample. None if its history is unknown.
-    pub fn reach_of_node(&self, node: &Node, timeline: usize) -> Option<Reach> {
+    pub(crate) fn reach_of_node(&self, node: &Node, timeline: usize) -> Option<Reach> {
         let reach = self.reach_of_history(node.history?, timeline);
         Some(reach.min(Reach::Until(node.sample.as_ref()?.wal)))
     }
@@ -79,7 +79,7 @@ impl Group {
     }
 
     /// Where two histories part; None if they are the same, or that isn't known.
-    pub fn fork_between(&self, one: usize, other: usize) -> Option<Lsn> {
+    pub(crate) fn fork_between(&self, one: usize, other: usize) -> Option<Lsn> {
         let [one, other] = [one, other].map(|history| self.timeline_ancestry(history));
         let common = one.iter().zip(&other).take_while(|(a, b)| a == b).count();
         let next_timelines = [one.get(common), other.get(common)].into_iter().flatten();

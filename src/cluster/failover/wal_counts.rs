@@ -305,7 +305,7 @@ impl WalCounts {
     }
 
     /// Call this when a server's data has been replaced, so that its next transactions beyond a fork are reported.
-    pub fn forget_report(&mut self, node: &NodeName) {
+    pub(crate) fn forget_report(&mut self, node: &NodeName) {
         self.reported.remove(node);
     }
 }

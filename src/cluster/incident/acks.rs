@@ -125,12 +125,12 @@ impl AckLog {
     }
 
     /// When the last write was acknowledged.
-    pub fn last_at(&self) -> Option<Stamp> {
+    pub(crate) fn last_at(&self) -> Option<Stamp> {
         self.batches.last().map(|batch| batch.to)
     }
 
     /// For each client, all ids up to the last one that was surely acknowledged by `at`.
-    pub fn writes_until(&self, at: Stamp) -> WriteIds {
+    pub(crate) fn writes_until(&self, at: Stamp) -> WriteIds {
         let mut ids = WriteIds::new();
         for range in self
             .batches

@@ -30,7 +30,7 @@ const MAX_SHRINKAGE: u64 = 6;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveLanes {
     /// The lane of a restored copy replaces that node's lane in the log.
-    pub lanes: Vec<Lane>,
+    pub(crate) lanes: Vec<Lane>,
     /// The time that the axis shows, if not that of the incident.
     pub period: Option<Range<Stamp>>,
 }

@@ -148,7 +148,7 @@ impl LaneState {
     }
 
     /// Whether a diagram must show it, however short it is.
-    pub fn is_landmark(self) -> bool {
+    pub(crate) fn is_landmark(self) -> bool {
         matches!(
             self,
             Self::Backup | Self::Hole | Self::NotArchived | Self::LeftOut | Self::Missing
@@ -211,7 +211,7 @@ impl Lane {
 
     /// Begins a span at `from`, or just after the start of the current one if that is later. Returns its start; None if
     /// nothing changes.
-    pub fn enter(&mut self, from: Stamp, state: LaneState, peer: Option<&NodeName>) -> Option<Stamp> {
+    pub(crate) fn enter(&mut self, from: Stamp, state: LaneState, peer: Option<&NodeName>) -> Option<Stamp> {
         let last = self.spans.last();
         // A primary's peer is set later, with its fork.
         let has_same_peer = state == LaneState::Primary || last.and_then(|span| span.peer.as_ref()) == peer;

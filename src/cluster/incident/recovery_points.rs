@@ -12,7 +12,7 @@ use crate::work::loss_status::Loss;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RecoveryPoint {
-    pub at: Stamp,
+    pub(crate) at: Stamp,
     result: PointResult,
 }
 

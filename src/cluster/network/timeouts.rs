@@ -36,7 +36,7 @@ impl TimeoutCountdown {
 impl Group {
     /// The standbys that can show whether this primary is cut off. With a forked history or a lost slot one gets
     /// nothing anyway.
-    pub fn standbys_able_to_stream(&self, primary: &NodeName) -> Vec<NodeName> {
+    pub(crate) fn standbys_able_to_stream(&self, primary: &NodeName) -> Vec<NodeName> {
         let can_show = |n: &&Node| !self.has_diverged(n) && !self.slot_of(n).is_some_and(|s| s.is_lost());
         self.standbys_of(primary)
             .filter(can_show)

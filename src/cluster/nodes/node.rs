@@ -144,15 +144,15 @@ pub struct ReportedState {
     /// The state of its link to its upstream.
     pub link: Option<ReportedLink>,
     /// Whether it is a second primary.
-    pub rival: bool,
+    pub(crate) rival: bool,
     /// Whether its disk is full.
-    pub disk_full: bool,
+    pub(crate) disk_full: bool,
     /// The address in a standby's `primary_conninfo`, if it leads to no node.
-    pub unknown_upstream: Option<String>,
+    pub(crate) unknown_upstream: Option<String>,
     /// An exit that is not reported yet.
-    pub exit: Option<UnaskedExit>,
+    pub(crate) exit: Option<UnaskedExit>,
     /// When each of its unplanned subscriptions last failed.
-    pub subscription_errors: BTreeMap<String, Stamp>,
+    pub(crate) subscription_errors: BTreeMap<String, Stamp>,
 }
 
 impl Node {
@@ -267,7 +267,7 @@ impl Node {
     }
 
     /// Whether one of its subscriptions leads to this node.
-    pub fn subscribes_to(&self, publisher: &NodeName) -> bool {
+    pub(crate) fn subscribes_to(&self, publisher: &NodeName) -> bool {
         self.setup().is_some_and(|s| {
             s.subscriptions
                 .iter()

@@ -33,7 +33,7 @@ pub struct Progress {
     /// How far the WAL was flushed when that commit was first seen waiting. Its record lies before that position.
     pub waiting_commit_lsn: Option<Lsn>,
     /// Sessions that have waited long for a lock, and when that was last seen.
-    pub(super) lock_wait: Option<(Stamp, LockWait)>,
+    lock_wait: Option<(Stamp, LockWait)>,
     /// The sessions that are waiting for a lock. The lab only asks for them while the node has a terminal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub blocked_sessions: Vec<BlockedSession>,
@@ -42,7 +42,7 @@ pub struct Progress {
     /// Whether it has ever been seen with a subscription.
     pub has_subscribed: bool,
     /// The last inspection, and when it arrived. None in the recordings of released versions.
-    pub(crate) inspection: Option<(Stamp, Inspection)>,
+    inspection: Option<(Stamp, Inspection)>,
     previous_inspection: Inspection,
 }
 

@@ -28,7 +28,7 @@ impl Node {
     }
 
     /// Whether it is a standby that is set up to stay behind.
-    pub fn stays_behind(&self) -> bool {
+    fn stays_behind(&self) -> bool {
         self.apply_delay_ms().is_some() || self.recovery_target().is_some()
     }
 

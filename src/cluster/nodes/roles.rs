@@ -78,7 +78,7 @@ pub struct SeenPromotion {
 
 impl SeenPromotion {
     /// Whether this is the promoted node, and it connected with this name.
-    pub fn is_of(&self, node: &Node, application_name: &str) -> bool {
+    pub(crate) fn is_of(&self, node: &Node, application_name: &str) -> bool {
         self.standby_position.node == node.name && self.application_name.eq_ignore_ascii_case(application_name)
     }
 }

@@ -13,16 +13,16 @@ pub struct SqlSessionStatus {
     /// The node that it is on.
     pub node: NodeName,
     /// Where the command came from that opened it.
-    pub origin: CommandOrigin,
+    origin: CommandOrigin,
     /// The operation that runs in it.
-    pub op: Option<OpId>,
+    op: Option<OpId>,
     /// The result of its last statement.
     pub result: Option<SqlResult>,
     /// Its state between statements.
     pub state: SessionState,
     /// Whether a step of the lesson has seen that it is closed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_end_seen: bool,
+    is_end_seen: bool,
 }
 
 impl SqlSessionStatus {
@@ -33,10 +33,6 @@ impl SqlSessionStatus {
         } else {
             self.state.word()
         }
-    }
-
-    pub fn is_in_transaction(&self) -> bool {
-        self.state.is_in_transaction()
     }
 
     pub fn is_open(&self) -> bool {

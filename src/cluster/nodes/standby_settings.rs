@@ -35,7 +35,7 @@ impl PauseReason {
 
 impl Node {
     /// Whether the log of its current run names a setting that is too low.
-    pub fn has_logged_shortfall_since_start(&self) -> bool {
+    pub(crate) fn has_logged_shortfall_since_start(&self) -> bool {
         let events = self.logs.iter().rev().filter_map(|entry| entry.line.event());
         let mut of_this_run = events.take_while(|event| *event != LogEvent::Starting);
         of_this_run.any(|event| matches!(event, LogEvent::SettingTooLow(_)))

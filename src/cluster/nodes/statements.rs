@@ -38,7 +38,7 @@ pub struct Statement {
     pub origin: CommandOrigin,
     pub started_at: Stamp,
     /// The number of the journal entry that reports its start.
-    pub entry: usize,
+    pub(crate) entry: usize,
     pub state: StatementState,
     pub execution: Option<Execution>,
     /// The process id of its backend, once that is known.
@@ -219,7 +219,7 @@ impl Model<'_> {
     }
 
     /// Names the statements of a timeline's transactions, apart from those that a lesson hides.
-    pub fn add_statements(self, timeline: usize, count: &mut TransactionCount) {
+    pub(crate) fn add_statements(self, timeline: usize, count: &mut TransactionCount) {
         let author = &self.timelines[timeline].node;
         let statements = &self.shared.statements;
         for position in 0..count.latest.len() {

@@ -86,7 +86,7 @@ impl<'a> Model<'a> {
 
 /// The unplanned subscriptions from one group to another, as the screen draws them. A pair of groups has one arrow in
 /// each direction: that of its planned subscription, else of its worst unplanned one.
-pub fn unplanned_status(cluster: &Cluster) -> Vec<SubscriptionStatus> {
+pub(crate) fn unplanned_status(cluster: &Cluster) -> Vec<SubscriptionStatus> {
     let mut all = Vec::new();
     for group in cluster.iter().filter(|group| group.group_name.is_some()) {
         let Some(node) = group.primary_node() else { continue };

@@ -27,13 +27,13 @@ pub struct ServerRows {
     pub error: Option<String>,
     /// Its result when it last became the primary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub at_promotion: Option<RowSet>,
+    at_promotion: Option<RowSet>,
 }
 
 impl ServerRows {
     /// When the newest result was last read, unless it is live. A sample may find the server gone before the query
     /// times out.
-    pub fn outdated_since(&self, node: &Node) -> Option<Stamp> {
+    fn outdated_since(&self, node: &Node) -> Option<Stamp> {
         if node.is_responding() {
             self.last_read
         } else {
@@ -74,7 +74,7 @@ impl Watch {
         }
     }
 
-    pub fn record_promotion(&mut self, node: &NodeName) {
+    pub(crate) fn record_promotion(&mut self, node: &NodeName) {
         if let Some(server) = self.servers.get_mut(node) {
             server.at_promotion = server.results.first().cloned();
         }

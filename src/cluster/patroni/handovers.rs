@@ -34,7 +34,7 @@ pub struct Leadership {
 
 impl Group {
     /// The kind of the handover that Patroni is making, if its keys have shown one yet.
-    pub fn kind_of_patronis_handover(&self) -> Option<ChangeKind> {
+    pub(crate) fn kind_of_patronis_handover(&self) -> Option<ChangeKind> {
         let leadership = &self.patroni.as_ref()?.leadership;
         let pending = leadership.pending.as_ref().map(|handover| handover.kind.into());
         pending.or(leadership.requested_at.map(|_| ChangeKind::Switchover))
@@ -43,7 +43,7 @@ impl Group {
 
 /// Whether, in a synchronous mode, only a manual failover can have promoted this node. It is asked once for each
 /// promotion.
-pub fn take_was_forced(model: &mut ModelMut, promoted: &NodeName) -> bool {
+pub(crate) fn take_was_forced(model: &mut ModelMut, promoted: &NodeName) -> bool {
     let Some(patroni) = &mut model.patroni else {
         return false;
     };
@@ -54,7 +54,7 @@ pub fn take_was_forced(model: &mut ModelMut, promoted: &NodeName) -> bool {
 }
 
 /// Remembers if Patroni promotes a node under a rule that may not cover what an earlier rule has guaranteed.
-pub fn record_rule_change(model: &mut ModelMut, promoted: &NodeName) {
+pub(crate) fn record_rule_change(model: &mut ModelMut, promoted: &NodeName) {
     let Some((earlier, current)) = model.rule_coverage.uncovered_change() else {
         return;
     };
@@ -190,7 +190,7 @@ pub(super) fn record_handover(model: &mut ModelMut) {
 
 impl Handover {
     /// The phases of Patroni's handover up to the first write: "lease 19.6 s + election 0.1 s + …". None until then.
-    pub fn describe_phases(&self) -> Option<String> {
+    pub(crate) fn describe_phases(&self) -> Option<String> {
         let moments = [
             self.started_at,
             self.detected?,
@@ -208,7 +208,7 @@ impl Handover {
     }
 
     /// [`Self::timing_summary`] of Patroni's handover.
-    pub fn patroni_timing_summary(&self) -> Option<String> {
+    pub(crate) fn patroni_timing_summary(&self) -> Option<String> {
         if self.idle {
             return None;
         }

@@ -29,7 +29,7 @@ pub struct ConflictRow {
     pub key: String,
     pub sides: [GroupName; 2],
     /// None where a side has no such row.
-    pub values: [Option<String>; 2],
+    values: [Option<String>; 2],
     pub state: RowState,
     /// How many further rows differ.
     pub other_rows: u64,

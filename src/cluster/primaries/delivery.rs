@@ -30,8 +30,8 @@ pub struct Delivery {
 /// The writes of a group's clients that had ended without an error at some time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct WritesUntil {
-    pub at: Stamp,
-    pub ids: WriteIds,
+    pub(crate) at: Stamp,
+    pub(crate) ids: WriteIds,
 }
 
 impl WritesUntil {
@@ -133,7 +133,7 @@ impl<'a> Model<'a> {
     }
 
     /// The position that each outgoing subscription has confirmed, with its name.
-    pub fn confirmed_positions(self) -> impl Iterator<Item = (String, Lsn)> {
+    pub(crate) fn confirmed_positions(self) -> impl Iterator<Item = (String, Lsn)> {
         self.outgoing_subscriptions().filter_map(move |status| {
             let name = status.name();
             let confirmed = self.shared.deliveries.get(&name)?.confirmed;
@@ -143,7 +143,7 @@ impl<'a> Model<'a> {
 
     /// The position after which another primary would miss rows if this standby were promoted, because the standby has
     /// no copy of that subscription's slot.
-    pub fn oldest_position_without_slot(self, standby: &Node) -> Option<Lsn> {
+    pub(crate) fn oldest_position_without_slot(self, standby: &Node) -> Option<Lsn> {
         let has_copy = |name: &str| slot_named(standby, name).is_some_and(|slot| slot.copy == Some(true));
         let without_copy = self.confirmed_positions().filter(|(name, _)| !has_copy(name));
         without_copy.map(|(_, confirmed)| confirmed).min()
@@ -156,7 +156,7 @@ impl<'a> Model<'a> {
     }
 
     /// Whether rows may arrive that no other group's ledger accounts for.
-    pub fn has_uncounted_subscription(self) -> bool {
+    pub(crate) fn has_uncounted_subscription(self) -> bool {
         let is_counted = |name: &str| {
             self.shared
                 .subscriptions

@@ -45,13 +45,13 @@ pub struct RowCheck {
     /// In the order of their names.
     pub sides: [GroupName; 2],
     /// That of the last comparison that wasn't void.
-    pub result: Option<CheckResult>,
+    pub(crate) result: Option<CheckResult>,
     pub is_suspect: bool,
     pub unreplicated: Vec<(NodeName, String)>,
     /// Whether each has taken writes without sending them to the other. Then the clients' rows are compared too.
     has_parted: bool,
     /// Whether any comparison has started. A replay only has those that were recorded.
-    pub has_started: bool,
+    pub(crate) has_started: bool,
     is_running: bool,
     /// Whether a command or a fault has got in the way of the running one.
     is_void: bool,
@@ -84,7 +84,7 @@ impl RowCheck {
         }
     }
 
-    pub fn is_between(&self, groups: [&GroupName; 2]) -> bool {
+    pub(crate) fn is_between(&self, groups: [&GroupName; 2]) -> bool {
         groups.iter().all(|group| self.sides.contains(group))
     }
 }
@@ -279,7 +279,7 @@ impl Shared {
     }
 
     /// Call this after a command has compared or repaired two groups, whose result is more recent than the check's.
-    pub fn outdate_row_check(&mut self, sides: [&GroupName; 2], clean: &BTreeSet<String>) {
+    pub(crate) fn outdate_row_check(&mut self, sides: [&GroupName; 2], clean: &BTreeSet<String>) {
         let now = self.now;
         for check in self.row_checks.iter_mut().filter(|check| check.is_between(sides)) {
             if let Some(CheckResult::Different { tables, .. }) = &check.result

@@ -285,7 +285,7 @@ fn count_unreplicated_writes(from: Model, to: Model, last_count: Option<(Stamp, 
 }
 
 /// The errors of workers that may belong to a failure seen at `failed_at`, the newest first.
-pub fn logged_worker_errors(node: &Node, failed_at: Stamp) -> Vec<&LoggedError> {
+fn logged_worker_errors(node: &Node, failed_at: Stamp) -> Vec<&LoggedError> {
     let errors = node.errors.all(Activity::Apply);
     errors
         .filter(|error| failed_at.ms_since(error.at) <= SEEN_AFTER_MS)

@@ -64,7 +64,7 @@ pub struct SubscriptionStatus {
     /// How often PostgreSQL counted an error: a change that couldn't be applied, or a publisher that went away.
     pub errors: u64,
     /// When an error was last counted.
-    pub failed_at: Option<Stamp>,
+    pub(crate) failed_at: Option<Stamp>,
     /// All conflicts that PostgreSQL counted: failed attempts, and those of the next two fields; None before
     /// PostgreSQL 18.
     pub conflicts: Option<u64>,

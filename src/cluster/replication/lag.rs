@@ -24,7 +24,7 @@ pub enum LargestLag {
 
 impl LargestLag {
     /// Its bytes or microseconds.
-    pub fn amount(self) -> Option<u64> {
+    pub(crate) fn amount(self) -> Option<u64> {
         match self {
             Self::Bytes(amount) | Self::Micros(amount) => Some(amount),
             Self::NoFollower | Self::Unknown => None,
@@ -100,7 +100,7 @@ impl Model<'_> {
     }
 
     /// `standbys` are this group's [`Self::lags`].
-    pub fn largest_lag(self, standbys: &[StandbyStatus]) -> LargestLag {
+    pub(crate) fn largest_lag(self, standbys: &[StandbyStatus]) -> LargestLag {
         if self.primary_node().is_none_or(|primary| !primary.is_responding()) {
             return LargestLag::Unknown;
         }

@@ -34,26 +34,26 @@ pub struct SyncCandidate {
     /// Whether PostgreSQL counts it; if that report is older than the rule, whether it may.
     pub counts: bool,
     /// The server that this standby follows instead, if it isn't connected to the one with the rule.
-    pub follows: Option<String>,
+    pub(crate) follows: Option<String>,
 }
 
 /// The context needed to explain a rule.
 #[derive(Clone, Copy, Debug)]
 pub struct RuleContext<'a> {
     /// The server with the rule.
-    pub server: &'a str,
+    pub(crate) server: &'a str,
     /// synchronous_commit of the clients that write there.
-    pub level: CommitLevel,
+    pub(crate) level: CommitLevel,
     /// The rule's sync candidates, in its order.
-    pub sync_candidates: &'a [SyncCandidate],
+    pub(crate) sync_candidates: &'a [SyncCandidate],
     /// Whether any standby is connected there.
-    pub followed: bool,
+    pub(crate) followed: bool,
     /// The groups that get its writes by logical replication.
-    pub others: &'a [&'a str],
+    pub(crate) others: &'a [&'a str],
 }
 
 /// What a commit waits for under this rule now.
-pub fn explain(rule: &SyncRule, context: &RuleContext) -> Sentences {
+pub(crate) fn explain(rule: &SyncRule, context: &RuleContext) -> Sentences {
     let RuleContext {
         server,
         level,

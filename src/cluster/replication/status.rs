@@ -10,10 +10,10 @@ use crate::replication::wal_senders::{SenderMatch, has_name};
 use crate::{LabStage, Model, Node};
 
 /// A standby that hasn't replied for this long, while the heartbeat makes it reply every 100 ms, is silent.
-pub const SILENT_US: i64 = 500_000;
+pub(crate) const SILENT_US: i64 = 500_000;
 
 /// The heartbeat must have run for this long before silence means anything.
-pub const HEARTBEAT_WARMUP_MS: u64 = 1_500;
+pub(crate) const HEARTBEAT_WARMUP_MS: u64 = 1_500;
 
 /// For this long after replab was stalled, links that broke meanwhile aren't reported: standbys try again every half
 /// second.
@@ -223,7 +223,7 @@ impl Model<'_> {
     }
 
     /// Whether a reply is overdue: with a heartbeat, for WAL that isn't confirmed; else the regular status reply.
-    pub fn is_silent(self, upstream: &Node, row: &SenderRow) -> bool {
+    pub(crate) fn is_silent(self, upstream: &Node, row: &SenderRow) -> bool {
         let Some(age) = row.reply_age_us else { return false };
         let has_unconfirmed_wal = upstream.sample.as_ref().is_some_and(|s| row.write < Some(s.wal));
         let age = self.silence_us(age, upstream);
@@ -256,7 +256,7 @@ impl Model<'_> {
 
     /// When a receiver's regular reply is overdue. It comes at least once in its own `wal_receiver_status_interval`,
     /// unless that is 0. A receiver that isn't a standby of the lab is taken to have its upstream's setting.
-    pub fn reply_due_us(self, upstream: &Node, standby: Option<&Node>) -> i64 {
+    pub(crate) fn reply_due_us(self, upstream: &Node, standby: Option<&Node>) -> i64 {
         let sample = standby.unwrap_or(upstream).sample.as_ref();
         match sample.map_or(10_000, |sample| sample.settings.wal_receiver_status_interval_ms) {
             0 => i64::MAX,
@@ -265,7 +265,7 @@ impl Model<'_> {
     }
 
     /// The part of a silence reported by this node that came after replab itself was last stalled.
-    pub fn silence_us(self, age_us: i64, reported_by: &Node) -> i64 {
+    pub(crate) fn silence_us(self, age_us: i64, reported_by: &Node) -> i64 {
         let Some(stalled_at) = self.shared.stall_ended_at else {
             return age_us;
         };
@@ -281,19 +281,19 @@ impl Model<'_> {
     }
 
     /// How old the last message between two nodes may be before that means something: `SILENT_US` and the round trip.
-    pub fn silence_threshold_us(self, a: &Node, b: &Node) -> i64 {
+    pub(crate) fn silence_threshold_us(self, a: &Node, b: &Node) -> i64 {
         SILENT_US + self.shared.regions.node_round_trip_us(&a.name, &b.name) as i64
     }
 
     /// The faults of a standby's link: down from its upstream, and back.
-    pub fn link_faults(self, upstream: &Node, standby: &Node) -> [DirectionFaults; 2] {
+    pub(crate) fn link_faults(self, upstream: &Node, standby: &Node) -> [DirectionFaults; 2] {
         self.shared
             .links
             .faults_in_both_directions(&upstream.name.clone().into(), &standby.name.clone().into())
     }
 
     /// Whether the heartbeat has reached a node for long enough that silence behind it means something.
-    pub fn has_heartbeat(self, node: &Node) -> bool {
+    pub(crate) fn has_heartbeat(self, node: &Node) -> bool {
         let warm =
             self.shared.stage == LabStage::Live && self.shared.now.ms_since(self.heartbeat_since) > HEARTBEAT_WARMUP_MS;
         self.heartbeat && warm && self.heartbeat_reaches(node)

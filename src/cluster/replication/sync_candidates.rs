@@ -190,7 +190,7 @@ impl Model<'_> {
 }
 
 /// Each name once, at its first position: PostgreSQL compares names without case, and counts no standby twice.
-pub fn unique_names<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+pub(crate) fn unique_names<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let mut once: Vec<&str> = Vec::new();
     for name in names {
         if !once.iter().any(|n| n.eq_ignore_ascii_case(name)) {

@@ -33,7 +33,7 @@ pub enum Takeover {
 impl Model<'_> {
     /// Why promoting `node`, which has the WAL up to `position`, could lose synchronously acknowledged writes even with
     /// a quorum. None if it has all that earlier rules guaranteed.
-    pub fn earlier_rule_risk(self, node: &NodeName, position: Lsn) -> Option<String> {
+    pub(crate) fn earlier_rule_risk(self, node: &NodeName, position: Lsn) -> Option<String> {
         if self.patroni.is_some() || !self.rule_coverage.may_miss_earlier_writes(position) {
             return None;
         }

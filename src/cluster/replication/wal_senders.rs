@@ -30,7 +30,7 @@ impl<'a> SenderMatch<'a> {
     }
 
     /// Whether this row of the upstream's sample is surely the node's own.
-    pub fn is_certainly_row(self, row: &SenderRow) -> bool {
+    fn is_certainly_row(self, row: &SenderRow) -> bool {
         self.row().is_some_and(|own| std::ptr::eq(own, row))
     }
 }
@@ -107,7 +107,7 @@ impl<'a> Model<'a> {
 
     /// WAL senders that the server's rule counts, but that no election can ask: those with a node's name
     /// that aren't its own, and for `*` those of no node. What they confirm need not be on any standby.
-    pub fn foreign_senders(self, server: &'a Node) -> Vec<&'a SenderRow> {
+    pub(crate) fn foreign_senders(self, server: &'a Node) -> Vec<&'a SenderRow> {
         let Some(rule) = server.sync_rule_text().and_then(SyncRule::from_setting) else {
             return Vec::new();
         };
@@ -212,13 +212,13 @@ pub fn streams(state: Stream) -> bool {
 
 /// PostgreSQL also passes over a receiver that has flushed nothing, like `pg_receivewal` without `--synchronous`
 /// (`SyncRepGetCandidateStandbys`).
-pub fn is_candidate(row: &SenderRow) -> bool {
+pub(crate) fn is_candidate(row: &SenderRow) -> bool {
     streams(row.state) && row.flush.is_some()
 }
 
 /// Whether PostgreSQL may count it. A listed standby shows "async" if the sample is older than the rule, so that counts
 /// too.
-pub fn may_count(row: &SenderRow) -> bool {
+pub(crate) fn may_count(row: &SenderRow) -> bool {
     row.sync_state != SyncState::Potential && streams(row.state)
 }
 

@@ -27,12 +27,12 @@ fn has_backup(history: &[HistoryEntry], start: Segment, end: Lsn) -> bool {
 }
 
 impl Group {
-    pub fn primary_history(&self) -> Vec<HistoryEntry> {
+    pub(crate) fn primary_history(&self) -> Vec<HistoryEntry> {
         self.primary_node().map_or_default(|node| self.history_of(node))
     }
 
     /// The names of the backups from which recovery can follow a history, each with its first segment; the newest last.
-    pub fn backups_in(&self, history: &[HistoryEntry]) -> Vec<(&str, Segment)> {
+    pub(crate) fn backups_in(&self, history: &[HistoryEntry]) -> Vec<(&str, Segment)> {
         let mut backups = Vec::new();
         for backup in self.recovery.available_backups() {
             let start = Segment {
@@ -70,7 +70,7 @@ impl Group {
 
     /// For each abandoned branch that may have the target of a restore: that it exists, and the command that follows it.
     /// `at` is the target's time, if it is one.
-    pub fn describe_abandoned_branches(&self, request: &RestoreRequest, at: Option<Stamp>) -> Vec<String> {
+    pub(crate) fn describe_abandoned_branches(&self, request: &RestoreRequest, at: Option<Stamp>) -> Vec<String> {
         let history = self.primary_history();
         let followed = self.history_to_restore(request.timeline).len();
         let mut sentences = Vec::new();
@@ -87,7 +87,7 @@ impl Group {
 
     /// Whether the target is a restore point that is known to be on an abandoned branch, so that no further WAL of the
     /// primary can lead to it. A time or a position is reached on any branch that gets far enough.
-    pub fn is_target_only_on_abandoned_branch(&self, request: &RestoreRequest, at: Option<Stamp>) -> bool {
+    pub(crate) fn is_target_only_on_abandoned_branch(&self, request: &RestoreRequest, at: Option<Stamp>) -> bool {
         let is_known_point =
             matches!(&request.target, Target::Point(name) if self.recovery.point(name.as_str()).is_some());
         is_known_point && !self.describe_abandoned_branches(request, at).is_empty()

@@ -90,7 +90,7 @@ impl Model<'_> {
 
     /// The lab's time of a target that was asked for at `asked`, if it is a time. A dry run, which never reads a clock,
     /// knows none.
-    pub fn time_of_target(self, target: &Target, asked: Stamp) -> Option<Stamp> {
+    pub(crate) fn time_of_target(self, target: &Target, asked: Stamp) -> Option<Stamp> {
         self.recovery.epoch_us?;
         match target {
             Target::Ago(us) => Some(Stamp(asked.0.saturating_sub(*us))),

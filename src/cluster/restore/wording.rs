@@ -17,7 +17,7 @@ use crate::archive::restorable::describe_missing_history;
 use crate::restore::Restore;
 use crate::{Model, Node};
 
-pub fn describe_restore_by_hand(node: &Node, backup: Option<&BackupName>) -> (Tone, String) {
+pub(crate) fn describe_restore_by_hand(node: &Node, backup: Option<&BackupName>) -> (Tone, String) {
     let from = backup.map_or("a base backup".to_owned(), |name| format!("the backup {name}"));
     let text = format!(
         "{} is a restored copy: it is running archive recovery from {from}, separately from the cluster",

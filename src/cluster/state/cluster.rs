@@ -119,7 +119,7 @@ impl Cluster {
     }
 
     /// Sets up groups with these names; a lab of one group needs no name.
-    pub fn init_groups(&mut self, names: Vec<Option<GroupName>>) {
+    pub(crate) fn init_groups(&mut self, names: Vec<Option<GroupName>>) {
         let has_several = names.len() > 1;
         self.shared.group_names = if has_several {
             names.iter().flatten().cloned().collect()

@@ -143,7 +143,7 @@ impl Group {
     }
 
     /// `synchronous_standby_names` of the primary, by its last sample.
-    pub fn sync_rule_text(&self) -> Option<&str> {
+    pub(crate) fn sync_rule_text(&self) -> Option<&str> {
         let sample = self.primary_node()?.sample.as_ref()?;
         Some(&sample.settings.synchronous_standby_names)
     }
@@ -155,7 +155,7 @@ impl Group {
 
     /// [`Self::primary_sync_rule`], with each `application_name` replaced by the names of the standbys that connect
     /// with it. The primary's own name is left out, unless a standby connects with it.
-    pub fn sync_rule_without_primary(&self) -> Option<SyncRule> {
+    pub(crate) fn sync_rule_without_primary(&self) -> Option<SyncRule> {
         let primary = self.primary.as_ref()?;
         let nodes_named = |name: &String| self.standbys_listed_as(name);
 

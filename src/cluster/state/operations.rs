@@ -48,7 +48,7 @@ pub const MAX_FINISHED_OPS: usize = 64;
 
 impl Shared {
     /// Takes the number of the next operation.
-    pub fn next_op_id(&mut self) -> OpId {
+    pub(crate) fn next_op_id(&mut self) -> OpId {
         self.claim_op_id(OpId(self.next_op))
     }
 

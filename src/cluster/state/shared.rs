@@ -101,10 +101,10 @@ pub struct Shared {
     pub subscription_status: Vec<SubscriptionStatus>,
     /// The status of the subscriptions between groups that were created by hand. The lab only shows them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub unplanned_status: Vec<SubscriptionStatus>,
+    pub(crate) unplanned_status: Vec<SubscriptionStatus>,
     /// What each subscription has confirmed to its publisher, by the subscription's name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub deliveries: BTreeMap<String, Delivery>,
+    pub(crate) deliveries: BTreeMap<String, Delivery>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub row_gaps: Vec<RowGap>,
     /// The lab's own comparisons, one for each pair of groups that exchange their writes.
@@ -119,7 +119,7 @@ pub struct Shared {
     pub differences: Vec<Difference>,
     /// See [`Self::current_conflict_row`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub conflict_row: Option<ConflictRow>,
+    pub(crate) conflict_row: Option<ConflictRow>,
     pub conflict_policy: ConflictPolicy,
     /// The last measurements of `compare`, one table for each subject.
     pub comparisons: Vec<ComparisonTable>,
@@ -141,7 +141,7 @@ pub struct Shared {
     pub stall_ended_at: Option<Stamp>,
     /// Whether replab's own timers are firing late.
     pub is_overloaded: bool,
-    pub overload_ended_at: Option<Stamp>,
+    pub(crate) overload_ended_at: Option<Stamp>,
     /// Empty, except in the replay of a recording that holds no decisions.
     pub old_rules: BTreeSet<OldRule>,
     #[serde(skip)]

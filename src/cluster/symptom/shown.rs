@@ -9,7 +9,7 @@ const LAST_TICK_MS: u64 = 500;
 
 impl Model<'_> {
     /// Whether a node has had this symptom for its grace period.
-    pub fn has_shown(self, node: &Node, symptom: Symptom, subject_key: &str) -> bool {
+    fn has_shown(self, node: &Node, symptom: Symptom, subject_key: &str) -> bool {
         node.symptoms.iter().any(|known| {
             let is_current = self.shared.now.ms_since(known.last_seen) < self.shared.extended(LAST_TICK_MS);
             let has_lasted = known.last_seen.ms_since(known.since) >= self.shared.extended(symptom.spec().grace_ms);
@@ -18,7 +18,7 @@ impl Model<'_> {
     }
 
     /// Whether a standby is known to get no WAL, whatever its WAL receiver says.
-    pub fn gets_no_wal(self, standby: &Node) -> bool {
+    pub(crate) fn gets_no_wal(self, standby: &Node) -> bool {
         self.has_shown(standby, Symptom::NotConnected, "")
     }
 

@@ -58,38 +58,38 @@ pub struct AckedWal {
 #[derive(Clone, Copy, Debug)]
 pub struct CommitsSinceSample {
     /// How many writes of this group's clients are guaranteed.
-    pub guaranteed: u64,
+    pub(crate) guaranteed: u64,
     /// Whether the rule guarantees their writes, even if there were none.
-    pub are_guaranteed: bool,
+    pub(crate) are_guaranteed: bool,
     /// About how many of their acknowledged writes are only in the WAL buffers, and so beyond the sampled position.
-    pub unflushed: u64,
+    pub(crate) unflushed: u64,
     /// Whether other sessions may have committed.
-    pub has_other_sessions: bool,
+    pub(crate) has_other_sessions: bool,
     /// Whether those waited for a standby, unless they chose a weaker level.
-    pub sessions_wait: bool,
+    pub(crate) sessions_wait: bool,
     /// Whether the commits of all subscriptions waited for a standby.
-    pub subscriptions_wait: bool,
+    pub(crate) subscriptions_wait: bool,
 }
 
 impl AckedWal {
     /// Counts acknowledged writes, until the next sample shows where they are.
-    pub fn record_acks(&mut self, writes: u64) {
+    pub(crate) fn record_acks(&mut self, writes: u64) {
         self.writes_since_sample += writes;
     }
 
     /// Counts rows from another primary in the same way.
-    pub fn record_incoming(&mut self, rows: u64, may_have_other_rows: bool) {
+    pub(crate) fn record_incoming(&mut self, rows: u64, may_have_other_rows: bool) {
         self.incoming_since_sample += rows;
         self.has_uncounted_incoming |= may_have_other_rows;
     }
 
     /// Forgets the writes since the last sample: another server acknowledged them.
-    pub fn discard_writes_since_sample(&mut self) {
+    pub(crate) fn discard_writes_since_sample(&mut self) {
         self.writes_since_sample = 0;
     }
 
     /// Forgets which writes are guaranteed, because the rule has changed: the new rule says nothing of earlier writes.
-    pub fn end_guarantees(&mut self) {
+    pub(crate) fn end_guarantees(&mut self) {
         for span in &mut self.spans {
             span.guaranteed = 0;
         }
@@ -109,7 +109,7 @@ impl AckedWal {
 
     /// Records a sample of the primary, whose WAL ends at `end`. Every standby and subscriber has the WAL up to
     /// `replicated`.
-    pub fn record_sample(&mut self, end: Lsn, commits: CommitsSinceSample, replicated: Lsn) {
+    pub(crate) fn record_sample(&mut self, end: Lsn, commits: CommitsSinceSample, replicated: Lsn) {
         let start = self.end.replace(end).unwrap_or(end);
         let own = std::mem::take(&mut self.writes_since_sample);
         let incoming = std::mem::take(&mut self.incoming_since_sample);
@@ -161,11 +161,11 @@ impl AckedWal {
     }
 
     /// About how many acknowledged writes were only in the WAL buffers at the last sample.
-    pub fn unflushed_writes(&self) -> u64 {
+    pub(crate) fn unflushed_writes(&self) -> u64 {
         self.unflushed
     }
 
-    pub fn unguaranteed_writes_since_sample(&self) -> u64 {
+    pub(crate) fn unguaranteed_writes_since_sample(&self) -> u64 {
         if self.is_synchronous {
             0
         } else {
@@ -175,7 +175,7 @@ impl AckedWal {
 
     /// What a new primary lacks whose timeline began at `fork`. It has the writes that are still marked as guaranteed.
     /// Everyone else's commits are left out, because they are counted in the WAL.
-    pub fn missing_after_fork(&self, fork: Lsn) -> MissingWrites {
+    pub(crate) fn missing_after_fork(&self, fork: Lsn) -> MissingWrites {
         let bytes = self.end.map_or(0, |end| end.bytes_ahead_of(fork));
         let unsampled = if bytes > 0 {
             self.unguaranteed_writes_since_sample()
@@ -192,13 +192,13 @@ impl AckedWal {
     }
 
     /// Whether all writes of the lab's clients after this position were counted.
-    pub fn covers(&self, position: Lsn) -> bool {
+    pub(crate) fn covers(&self, position: Lsn) -> bool {
         self.start.is_some_and(|start| start <= position)
     }
 
     /// Whether the WAL after this position may have anyone else's commits. With `has_guaranteed`, those that waited
     /// for a standby by default don't count.
-    pub fn has_uncounted_writes_after(&self, position: Lsn, has_guaranteed: bool) -> bool {
+    pub(crate) fn has_uncounted_writes_after(&self, position: Lsn, has_guaranteed: bool) -> bool {
         position
             < if has_guaranteed {
                 self.unguaranteed_end
@@ -207,20 +207,20 @@ impl AckedWal {
             }
     }
 
-    pub fn has_local_uncounted_writes_after(&self, position: Lsn) -> bool {
+    pub(crate) fn has_local_uncounted_writes_after(&self, position: Lsn) -> bool {
         position < self.local_uncounted_end
     }
 
     /// About how many acknowledged writes a standby lacks that has the WAL up to `position`. If it surely has the
     /// guaranteed writes (`has_guaranteed`), those aren't counted.
-    pub fn writes_after(&self, position: Lsn, has_guaranteed: bool) -> u64 {
+    pub(crate) fn writes_after(&self, position: Lsn, has_guaranteed: bool) -> u64 {
         self.sum_after(position, |span| {
             span.acked - if has_guaranteed { span.guaranteed } else { 0 }
         })
     }
 
     /// About how many writes of this group's clients are between two positions.
-    pub fn own_writes_between(&self, start: Lsn, end: Lsn) -> u64 {
+    pub(crate) fn own_writes_between(&self, start: Lsn, end: Lsn) -> u64 {
         let [after_start, after_end] = [start, end].map(|position| self.sum_after(position, |span| span.own));
         after_start.saturating_sub(after_end)
     }

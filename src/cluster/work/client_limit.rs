@@ -12,14 +12,14 @@ use crate::{Cluster, LabStage, Model};
 const RESERVED: u64 = 8;
 
 /// How many clients the server that they write to has connections for; None if its limits aren't known.
-pub fn available_connection_count(model: Model) -> Option<u32> {
+pub(crate) fn available_connection_count(model: Model) -> Option<u32> {
     let server = model.writer.plan.target.as_ref().and_then(|name| model.node(name))?;
     let [connections, ..] = server.sample.as_ref()?.limits?;
     u32::try_from(connections.saturating_sub(RESERVED).max(1)).ok()
 }
 
 /// The plan in a writer effect, and the number of that writer's group.
-pub fn writer_plan_in_effect(effect: &mut Effect) -> Option<(usize, &mut WriterPlan)> {
+pub(crate) fn writer_plan_in_effect(effect: &mut Effect) -> Option<(usize, &mut WriterPlan)> {
     if let Effect::Of(group, effect) = effect {
         return writer_plan_in_effect(effect).map(|(_, plan)| (*group, plan));
     }

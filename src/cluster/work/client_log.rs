@@ -37,7 +37,7 @@ impl ClientLog {
     }
 
     /// Adds an exchange, unless a client with a lower number is known.
-    pub fn record(&mut self, at: Stamp, writes: IdRange, answer: Option<Ack>) {
+    pub(crate) fn record(&mut self, at: Stamp, writes: IdRange, answer: Option<Ack>) {
         if self.client.is_none_or(|client| writes.client < client) {
             self.client = Some(writes.client);
             self.exchanges = VecDeque::new();

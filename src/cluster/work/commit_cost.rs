@@ -205,7 +205,7 @@ impl CommitCost {
 }
 
 /// Adds the writer's latest report as a sample. The one before it arrived at `previous_at`.
-pub fn record_sample(model: &mut ModelMut, previous_at: Stamp) {
+pub(crate) fn record_sample(model: &mut ModelMut, previous_at: Stamp) {
     let view = model.view();
     // A lesson has measurements of its own.
     let is_comparable = !view.shared.lesson.is_playing && !has_other_command_since(view, previous_at);
@@ -266,7 +266,7 @@ impl<'a> Model<'a> {
     }
 
     /// The median latency in the last report that had a commit, in microseconds.
-    pub fn last_median_us(self) -> Option<u64> {
+    pub(crate) fn last_median_us(self) -> Option<u64> {
         self.history.recent_points().rev().find_map(|point| point.p50_us)
     }
 }

@@ -49,7 +49,7 @@ impl Dumps {
         self.given_up.insert(node.clone());
     }
 
-    pub fn forget_failures(&mut self) {
+    pub(crate) fn forget_failures(&mut self) {
         self.failed.clear();
         self.given_up.clear();
     }

@@ -39,7 +39,7 @@ impl RuleCoverage {
     /// Records a sample of the primary, with its rule and the end of its WAL. `guaranteed` says whether writes were
     /// guaranteed under this same rule since the last sample: a standby that confirmed those has all earlier ones.
     /// `all_nodes_flushed` says whether every standby has flushed the WAL up to a position.
-    pub fn record_sample(
+    pub(crate) fn record_sample(
         &mut self,
         rule: &str,
         wal_end: Lsn,
@@ -75,12 +75,12 @@ impl RuleCoverage {
     }
 
     /// The rule in the last sample of a primary.
-    pub fn last_rule(&self) -> &str {
+    pub(crate) fn last_rule(&self) -> &str {
         &self.rule
     }
 
     /// The earlier rule and the current one, while that doesn't cover the earlier guarantees.
-    pub fn uncovered_change(&self) -> Option<(&str, &str)> {
+    pub(crate) fn uncovered_change(&self) -> Option<(&str, &str)> {
         let is_uncovered =
             self.earlier_wal.is_some() && !self.earlier_rule.is_empty() && self.earlier_rule != self.rule;
         is_uncovered.then_some((&self.earlier_rule, &self.rule))
@@ -92,18 +92,18 @@ impl RuleCoverage {
         self.removed_standby = Some(standby.clone());
     }
 
-    pub fn removed_standby(&self) -> Option<&NodeName> {
+    pub(crate) fn removed_standby(&self) -> Option<&NodeName> {
         self.removed_standby.as_ref()
     }
 
     /// Whether a standby with the WAL up to `position` may be missing writes that an earlier rule guaranteed.
-    pub fn may_miss_earlier_writes(&self, position: Lsn) -> bool {
+    pub(crate) fn may_miss_earlier_writes(&self, position: Lsn) -> bool {
         let is_end_unknown = self.state == CoverageState::Changed && !self.rule.is_empty();
         is_end_unknown || self.earlier_wal.is_some_and(|end| position < end)
     }
 
     /// Records that another node has become the primary. Returns whether its election covered all earlier guarantees.
-    pub fn take_election_coverage(&mut self) -> bool {
+    pub(crate) fn take_election_coverage(&mut self) -> bool {
         std::mem::replace(&mut self.state, CoverageState::Changed) == CoverageState::Covered
     }
 }

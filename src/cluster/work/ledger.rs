@@ -71,7 +71,7 @@ pub struct Ledger {
     /// Acknowledged with a warning.
     pub warned: WriteIds,
     /// Refused with an error.
-    pub failed: WriteIds,
+    pub(crate) failed: WriteIds,
     /// Without an answer.
     pub unknown: WriteIds,
     /// Acknowledged writes that a synchronous rule guarantees.
@@ -93,7 +93,7 @@ pub struct Ledger {
     pub had_unflushed_commits: bool,
     /// Where in the primary's WAL the latest acknowledged writes are.
     pub acked_wal: AckedWal,
-    pub timeline_writes: TimelineWrites,
+    pub(crate) timeline_writes: TimelineWrites,
     counts: LedgerCounts,
 }
 
@@ -127,13 +127,13 @@ impl Ledger {
     }
 
     /// How many writes were acknowledged without a warning since the last sample of the primary, and may be guaranteed.
-    pub fn undecided_count(&self) -> u64 {
+    pub(crate) fn undecided_count(&self) -> u64 {
         count(&self.fresh)
     }
 
     /// At a sample of the primary, decides whether the writes acknowledged since the last one are guaranteed. Returns
     /// whether any is.
-    pub fn resolve_guarantee(&mut self, is_guaranteed: bool) -> bool {
+    pub(crate) fn resolve_guarantee(&mut self, is_guaranteed: bool) -> bool {
         let fresh = std::mem::take(&mut self.fresh);
         if is_guaranteed {
             add_all(&mut self.guaranteed, &fresh);
@@ -143,7 +143,7 @@ impl Ledger {
 
     /// Records that another node has become the primary. It will never be known whether the writes were guaranteed that
     /// were acknowledged since the old primary's last sample.
-    pub fn record_primary_change(&mut self) {
+    pub(crate) fn record_primary_change(&mut self) {
         self.acked_wal = AckedWal::default();
         self.acked_by_earlier_primaries = self.acked.clone();
         add_all(&mut self.open, &std::mem::take(&mut self.fresh));
@@ -151,7 +151,7 @@ impl Ledger {
 
     /// Voids the guarantee of all writes so far, because an election doesn't cover them (`why`). The writes that were
     /// acknowledged since the primary's last sample are included only if `record_primary_change` was called first.
-    pub fn void_guarantees(&mut self, why: &str) {
+    pub(crate) fn void_guarantees(&mut self, why: &str) {
         let guaranteed = std::mem::take(&mut self.guaranteed);
         let perhaps_guaranteed = std::mem::take(&mut self.open);
         let voided = ids_union(&guaranteed, &perhaps_guaranteed);
@@ -161,18 +161,18 @@ impl Ledger {
     }
 
     /// Records that a split brain (`why`) explains the loss of any write that the current primary was sent.
-    pub fn record_split_brain(&mut self, why: &str) {
+    pub(crate) fn record_split_brain(&mut self, why: &str) {
         let writes = ids_difference(&self.tried, &self.acked_by_earlier_primaries);
         add_all(self.voided.entry(why.to_owned()).or_default(), &writes);
     }
 
     /// Records that a former primary has acknowledged the latest writes. A split brain (`why`) explains their loss.
-    pub fn record_acks_of_former_primary(&mut self, why: String) {
+    pub(crate) fn record_acks_of_former_primary(&mut self, why: String) {
         add_all(self.voided.entry(why).or_default(), &self.fresh);
     }
 
     /// Acknowledged writes of which it isn't known whether they were guaranteed.
-    pub fn ids_with_unknown_guarantee(&self) -> WriteIds {
+    pub(crate) fn ids_with_unknown_guarantee(&self) -> WriteIds {
         ids_union(&self.open, &self.fresh)
     }
 

@@ -22,13 +22,13 @@ pub enum LossEstimate {
 /// The facts behind a [`LossEstimate`].
 #[derive(Clone, Copy, Debug)]
 pub struct MissingWrites {
-    pub writes: u64,
-    pub bytes: u64,
+    pub(crate) writes: u64,
+    pub(crate) bytes: u64,
     /// Whether those bytes may have commits that weren't counted.
-    pub may_be_more: bool,
+    pub(crate) may_be_more: bool,
     /// Whether the commits of the lab's clients waited for a standby.
-    pub is_synchronous: bool,
-    pub has_other_writers: bool,
+    pub(crate) is_synchronous: bool,
+    pub(crate) has_other_writers: bool,
 }
 
 impl LossEstimate {

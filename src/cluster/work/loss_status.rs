@@ -76,7 +76,7 @@ worded! {
 }
 
 impl<T> Loss<T> {
-    pub fn state(&self) -> LossState {
+    fn state(&self) -> LossState {
         match self {
             Self::Counting => LossState::Counting,
             Self::Unknown(_) => LossState::Unknown,
@@ -100,7 +100,7 @@ pub struct LossStatus {
     /// "failover", "switchover", "kept" or "resumed" for a change of the primary, or "primaries" for a pair.
     pub kind: String,
     /// The old and the new primary, or the two primaries.
-    pub servers: Vec<NodeName>,
+    servers: Vec<NodeName>,
     pub state: LossState,
     /// The same in a sentence.
     pub summary: String,

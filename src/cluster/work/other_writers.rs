@@ -11,7 +11,7 @@ use crate::nodes::statements::Statement;
 use crate::{Model, Node, Shared};
 
 /// With `synchronous_commit = off`, a commit is in the WAL after at most three times `wal_writer_delay`.
-pub const WAL_WRITER_MS: u64 = 600;
+pub(crate) const WAL_WRITER_MS: u64 = 600;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OtherWriters {
@@ -79,7 +79,7 @@ impl Shared {
 
     /// Whether somebody else may have committed without waiting for the disk, just before this server's last sample or
     /// since. The lab knows the server's level, and what was typed. It can't see an application's own setting.
-    pub fn may_have_unflushed_commits(&self, server: &Node) -> bool {
+    pub(crate) fn may_have_unflushed_commits(&self, server: &Node) -> bool {
         let others = &self.other_writers;
         let has_other_delay = server.changed_settings.contains_key("wal_writer_delay");
         let is_recent = |at: Stamp| server.sampled_at.is_none_or(|last| last.ms_since(at) < WAL_WRITER_MS);

@@ -93,7 +93,7 @@ pub struct ReaderPlan {
     /// Number of clients, 1 to 64.
     pub clients: u32,
     /// Reads a second of all clients together; None: as fast as they are answered.
-    pub per_second: Option<u32>,
+    pub(crate) per_second: Option<u32>,
     /// Which servers they read from.
     pub route: ReadRoute,
     /// Where the clients are; None: where the writers are.
@@ -177,7 +177,7 @@ pub struct Readers {
     pub recent: VecDeque<(Stamp, u64, u64)>,
     /// The last seconds of all servers together, and of each one that is read from.
     pub latest: RecentReads,
-    pub latest_by_node: BTreeMap<NodeName, RecentReads>,
+    latest_by_node: BTreeMap<NodeName, RecentReads>,
     #[serde(default)]
     setup: WriteSetup,
 }
@@ -275,7 +275,7 @@ impl Readers {
     }
 
     /// Percentage of stale reads by the latest metrics; None while there are no readers.
-    pub fn current_stale_percent(&self) -> Option<f64> {
+    pub(crate) fn current_stale_percent(&self) -> Option<f64> {
         self.plan.as_ref()?;
         let (_, reads, stale) = self.recent.back()?;
         (*reads > 0).then(|| *stale as f64 * 100.0 / *reads as f64)

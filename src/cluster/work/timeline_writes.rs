@@ -14,7 +14,7 @@ use crate::{Group, Node};
 pub struct TimelineWrites {
     /// The keys are indexes into `Group::timelines`. When the clients move between two running primaries, one report
     /// of the writer has answers from both. Its writes are listed under both timelines.
-    pub by_timeline: BTreeMap<usize, WriteIds>,
+    pub(crate) by_timeline: BTreeMap<usize, WriteIds>,
     /// Writes on the lab's primary while its timeline isn't known, as it isn't for a moment after a promotion.
     unplaced: WriteIds,
     /// The writes in the writer's last report.
@@ -23,7 +23,7 @@ pub struct TimelineWrites {
 
 impl Group {
     /// Records the timeline of the writes that are acknowledged in these answers.
-    pub fn place_acks(&mut self, answers: &[(IdRange, Ack)]) {
+    pub(crate) fn place_acks(&mut self, answers: &[(IdRange, Ack)]) {
         let mut writes = WriteIds::new();
         for (range, ack) in answers {
             if matches!(ack, Ack::Acked | Ack::AckedWithWarning) {
@@ -67,7 +67,7 @@ impl Group {
     }
 
     /// Assigns the primary's latest writes to its timeline, if that is known.
-    pub fn place_writes_of_primary(&mut self) {
+    pub(crate) fn place_writes_of_primary(&mut self) {
         if let Some(history) = self.last_primary_history() {
             let writes = &mut self.ledger.timeline_writes;
             let unplaced = std::mem::take(&mut writes.unplaced);

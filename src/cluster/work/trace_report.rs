@@ -10,20 +10,20 @@ use crate::work::trace_wording;
 /// A traced commit at one moment. docs/reference/socket.md describes the fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceReport {
-    pub primary: NodeName,
-    pub synchronous_standby_names: String,
-    pub synchronous_commit: CommitLevel,
-    pub clock: TraceClock,
+    primary: NodeName,
+    synchronous_standby_names: String,
+    synchronous_commit: CommitLevel,
+    clock: TraceClock,
     /// The end of the commit record, as PostgreSQL prints it; None if no relay saw it.
-    pub commit_lsn: Option<String>,
+    commit_lsn: Option<String>,
     /// "acknowledged", "waiting", "cancelled" or "unknown".
-    pub outcome: String,
+    outcome: String,
     /// Microseconds that the client waited, or has waited so far.
-    pub wait_us: u64,
+    wait_us: u64,
     /// The standby whose reply released the commit.
-    pub released_by: Option<NodeName>,
+    released_by: Option<NodeName>,
     /// The standbys whose reply a waiting commit lacks.
-    pub waits_for: Vec<NodeName>,
+    waits_for: Vec<NodeName>,
     pub events: Vec<EventReport>,
 }
 

@@ -56,7 +56,7 @@ impl Verdict {
     }
 
     /// The sentences that explain it.
-    pub fn findings(&self) -> Vec<String> {
+    pub(crate) fn findings(&self) -> Vec<String> {
         match self {
             Self::Sound => Vec::new(),
             Self::Unknown(why) => vec![why.clone()],
@@ -322,7 +322,7 @@ fn count_losses(input: &VerificationInput<'_>, present: &WriteIds, acked: &Write
 impl Verification {
     /// What still holds once `node` is gone, or has become a copy of the present `primary`: the writes that only it had
     /// are then on no node. None if only a new reading can show what holds.
-    pub fn without_node(mut self, node: &NodeName, primary: Option<&NodeName>) -> Option<Self> {
+    pub(crate) fn without_node(mut self, node: &NodeName, primary: Option<&NodeName>) -> Option<Self> {
         let is_involved = self.held.contains_key(node) || self.sides.contains_key(node) || self.unread.contains(node);
         // The verification was evaluated against a primary that isn't the primary any more.
         if self.primary.as_ref() == Some(node) || (is_involved && self.primary.as_ref() != primary) {

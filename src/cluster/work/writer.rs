@@ -19,7 +19,7 @@ const FAILURE_MS: u64 = 3_000;
 pub struct GuestClients {
     pub clients: u32,
     /// How fast they write, all together.
-    pub rate: Rate,
+    pub(crate) rate: Rate,
 }
 
 /// The clients that write.
@@ -28,7 +28,7 @@ pub struct Writer {
     /// What they are to do now.
     pub plan: WriterPlan,
     /// What they were to do at first: `reset` returns to it.
-    pub first: WriterPlan,
+    pub(crate) first: WriterPlan,
     /// The level that PostgreSQL gives them, by the last sample of their server.
     pub default_level: DefaultLevel,
     /// See [`Event::CommitLevel`](replab_data::event::Event::CommitLevel).
@@ -40,7 +40,7 @@ pub struct Writer {
     /// Clients of other groups that write here for that reason.
     pub guests: Option<GuestClients>,
     /// How many of the clients exceed the server's connection limit.
-    pub over_limit: u32,
+    pub(crate) over_limit: u32,
     /// The node that the clients have moved to: the last one whose first acknowledgement has arrived. The ledger has
     /// all answers of the previous target by then.
     pub arrived: Option<NodeName>,

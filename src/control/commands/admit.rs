@@ -62,7 +62,7 @@ pub fn admit_by_latest_samples(model: Model, command: &Command) -> ValidationRes
 
 /// Whether the next sample may change what is decided about this command: its nodes were acted on after their last
 /// sample.
-pub fn needs_fresh_sample(model: Model, command: &Command) -> bool {
+pub(crate) fn needs_fresh_sample(model: Model, command: &Command) -> bool {
     let facts = command.facts();
     // No sample is needed to know that another command is in progress.
     if !facts.is_rejoin() && require_stable_topology(model).is_err() {

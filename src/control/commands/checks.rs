@@ -9,21 +9,21 @@ use replab_data::terms::Stream;
 
 use crate::commands::handler::ValidationResult;
 
-pub fn require_node<'a>(model: Model<'a>, name: &NodeName) -> Result<&'a Node, String> {
+pub(crate) fn require_node<'a>(model: Model<'a>, name: &NodeName) -> Result<&'a Node, String> {
     model.group.node(name).ok_or_else(|| {
         let names: Vec<&str> = model.nodes.iter().map(|n| n.name.as_str()).collect();
         format!("there is no node {name}; the nodes are {}", names.join(", "))
     })
 }
 
-pub fn require_nodes(model: Model, names: &[NodeName]) -> ValidationResult {
+pub(crate) fn require_nodes(model: Model, names: &[NodeName]) -> ValidationResult {
     for name in names {
         require_node(model, name)?;
     }
     Ok(())
 }
 
-pub fn require_unused_name(model: Model, name: &NodeName) -> ValidationResult {
+pub(crate) fn require_unused_name(model: Model, name: &NodeName) -> ValidationResult {
     let being_created = model
         .active_commands()
         .any(|c| c.facts().creates.as_ref() == Some(name));
@@ -35,7 +35,7 @@ pub fn require_unused_name(model: Model, name: &NodeName) -> ValidationResult {
 }
 
 /// Fails for a restored copy.
-pub fn require_member(model: Model, name: &NodeName) -> ValidationResult {
+pub(crate) fn require_member(model: Model, name: &NodeName) -> ValidationResult {
     if model.is_restored_copy(name) {
         return Err(format!(
             "{name} is a restored copy, not a member of the cluster; `remove {name}` removes it"
@@ -44,7 +44,7 @@ pub fn require_member(model: Model, name: &NodeName) -> ValidationResult {
     Ok(())
 }
 
-pub fn require_primary(primary: Option<&Node>) -> ValidationResult {
+pub(crate) fn require_primary(primary: Option<&Node>) -> ValidationResult {
     let node = primary.ok_or("there is no primary; promote a standby first")?;
     match node.state {
         NodeState::Running => Ok(()),
@@ -57,7 +57,7 @@ pub fn require_primary(primary: Option<&Node>) -> ValidationResult {
 
 /// Fails if the node is down or has not been started yet. Unlike [`require_running`], it accepts a node that is frozen
 /// or whose state is unknown.
-pub fn require_up(model: Model, name: &NodeName) -> ValidationResult {
+pub(crate) fn require_up(model: Model, name: &NodeName) -> ValidationResult {
     match require_node(model, name)?.state {
         NodeState::Exited(_) => Err(format!("{name} is already down")),
         NodeState::Created => Err(unknown_state_error(model, name)),
@@ -65,7 +65,7 @@ pub fn require_up(model: Model, name: &NodeName) -> ValidationResult {
     }
 }
 
-pub fn require_running(model: Model, name: &NodeName) -> ValidationResult {
+pub(crate) fn require_running(model: Model, name: &NodeName) -> ValidationResult {
     match require_node(model, name)?.state {
         NodeState::Running => Ok(()),
         NodeState::Frozen => Err(format!("{name} is frozen; `thaw {name}` first")),
@@ -75,20 +75,20 @@ pub fn require_running(model: Model, name: &NodeName) -> ValidationResult {
 }
 
 /// The error for a node that is neither known to run nor known to be down: it is being created, or can't be queried.
-pub fn unknown_state_error(model: Model, name: &NodeName) -> String {
+pub(crate) fn unknown_state_error(model: Model, name: &NodeName) -> String {
     require_no_pending_start(model, name)
         .err()
         .unwrap_or_else(|| format!("the state of {name} is not known yet"))
 }
 
 /// Fails while a command in progress creates, starts or rejoins this node.
-pub fn require_no_pending_start(model: Model, name: &NodeName) -> ValidationResult {
+pub(crate) fn require_no_pending_start(model: Model, name: &NodeName) -> ValidationResult {
     model
         .pending_start_of(name)
         .map_or(Ok(()), |already| Err(format!("`{already}` is in progress")))
 }
 
-pub fn require_down(model: Model, name: &NodeName) -> ValidationResult {
+pub(crate) fn require_down(model: Model, name: &NodeName) -> ValidationResult {
     match require_node(model, name)?.state {
         NodeState::Exited(_) | NodeState::Created => require_no_pending_start(model, name),
         NodeState::Frozen => Err(format!("{name} is frozen, not down; `thaw {name}`")),
@@ -96,7 +96,7 @@ pub fn require_down(model: Model, name: &NodeName) -> ValidationResult {
     }
 }
 
-pub fn require_promotable(model: Model, name: &NodeName) -> ValidationResult {
+pub(crate) fn require_promotable(model: Model, name: &NodeName) -> ValidationResult {
     require_running(model, name)?;
     require_no_pending_start(model, name)?;
     require_no_rejoin(model)?;
@@ -121,24 +121,24 @@ pub fn is_streaming(model: Model, node: &Node) -> bool {
 }
 
 /// Fails while another command changes the primary or rejoins a node.
-pub fn require_stable_topology(model: Model) -> ValidationResult {
+pub(crate) fn require_stable_topology(model: Model) -> ValidationResult {
     require_no_handover(model)?;
     require_no_rejoin(model)
 }
 
 /// Fails while a node rejoins: it needs the primary that it copies.
-pub fn require_no_rejoin(model: Model) -> ValidationResult {
+fn require_no_rejoin(model: Model) -> ValidationResult {
     require_none_in_progress(model, |c| c.facts().is_rejoin())
 }
 
 /// Fails while a command makes another node the primary.
-pub fn require_no_handover(model: Model) -> ValidationResult {
+pub(crate) fn require_no_handover(model: Model) -> ValidationResult {
     require_none_in_progress(model, |c| c.facts().primary_effect == PrimaryEffect::Changes)
 }
 
 /// Fails while another command changes subscriptions or writes rows that they carry: these run one at a time in the
 /// whole lab.
-pub fn require_idle_subscriptions(model: Model) -> ValidationResult {
+pub(crate) fn require_idle_subscriptions(model: Model) -> ValidationResult {
     let mut in_progress = model
         .shared
         .ops
@@ -150,7 +150,7 @@ pub fn require_idle_subscriptions(model: Model) -> ValidationResult {
 }
 
 /// Fails while a command of this group that matches `predicate` is in progress.
-pub fn require_none_in_progress(model: Model, predicate: impl Fn(&Command) -> bool) -> ValidationResult {
+pub(crate) fn require_none_in_progress(model: Model, predicate: impl Fn(&Command) -> bool) -> ValidationResult {
     model
         .active_commands()
         .find(|c| predicate(c))

@@ -108,7 +108,7 @@ pub fn handler_of<'a>(group: &Group, command: &'a Command) -> Handler<'a> {
 }
 
 /// The command as it works under this group's Patroni; None if there is none, or if that makes no difference.
-pub fn managed(group: &Group, command: &Command) -> Option<ManagedCommand> {
+pub(crate) fn managed(group: &Group, command: &Command) -> Option<ManagedCommand> {
     group.patroni.as_ref()?;
     under_patroni(&command)
 }

@@ -38,13 +38,13 @@ fn service_example(action: ServiceAction, unit: &str) -> String {
     }
 }
 
-pub(super) fn require_patroni(model: Model<'_>) -> Result<&Patroni, String> {
+fn require_patroni(model: Model<'_>) -> Result<&Patroni, String> {
     let patroni = model.group.patroni.as_ref();
     patroni.ok_or_else(|| "this lab has no Patroni; `replab up --patroni` starts a lab with Patroni".to_owned())
 }
 
 /// The node whose REST API takes a change of the dynamic configuration.
-pub(super) fn require_api(model: Model<'_>) -> Result<&NodeName, String> {
+fn require_api(model: Model<'_>) -> Result<&NodeName, String> {
     let patroni = require_patroni(model)?;
     if !patroni.has_quorum() {
         return Err("etcd has no quorum, and Patroni keeps its configuration there; `heal` first".to_owned());
@@ -54,7 +54,7 @@ pub(super) fn require_api(model: Model<'_>) -> Result<&NodeName, String> {
 }
 
 /// The `patronictl` line that changes the dynamic configuration with these options.
-pub(super) fn edit_config(options: &str) -> String {
+fn edit_config(options: &str) -> String {
     format!("patronictl edit-config -q --force {options}")
 }
 

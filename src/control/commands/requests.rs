@@ -37,7 +37,7 @@ pub fn run_lab_issued_command(model: &mut ModelMut, command: Command) -> Vec<Eff
 }
 
 /// Starts a command, or defers it until a new sample; the error says why it is refused.
-pub fn start_or_defer_command(
+pub(crate) fn start_or_defer_command(
     model: &mut ModelMut,
     command: Command,
     origin: CommandOrigin,

@@ -50,7 +50,7 @@ impl<'a> Diagnoser<'a> {
         commands
     }
 
-    pub fn findings_by_urgency(self) -> Vec<Finding<'a>> {
+    pub(crate) fn findings_by_urgency(self) -> Vec<Finding<'a>> {
         let mut findings = self.findings();
         findings.sort_by_key(|finding| self.rank_of_finding(finding));
         findings

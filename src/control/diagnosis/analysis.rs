@@ -72,7 +72,7 @@ impl Analysis {
 }
 
 /// An analysis with only a cause and its explanation.
-pub fn explained(cause: CauseName, explanation: impl Into<String>) -> Analysis {
+pub(crate) fn explained(cause: CauseName, explanation: impl Into<String>) -> Analysis {
     Analysis {
         cause,
         explanation: explanation.into(),

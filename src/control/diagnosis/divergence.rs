@@ -55,7 +55,7 @@ fn describe_wal_past_fork(model: Diagnoser, name: &NodeName, upstream: &NodeName
 }
 
 /// For a standby whose history differs from its upstream's.
-pub fn describe_diverged_standby(model: Diagnoser, name: &NodeName, upstream: &NodeName) -> String {
+fn describe_diverged_standby(model: Diagnoser, name: &NodeName, upstream: &NodeName) -> String {
     let why = describe_histories(model, name, upstream);
     let fix = describe_divergence_fix(model, name);
     format!("{name} has diverged from {upstream}: {why}. {name} is not a copy of {upstream}; {fix}")
@@ -70,7 +70,7 @@ fn describe_divergence_fix(model: Diagnoser, name: &NodeName) -> String {
 }
 
 /// How a standby's history differs from its upstream's, by the timelines that the lab has seen, else by its log.
-pub fn describe_divergence(model: Diagnoser, name: &NodeName, upstream: &NodeName) -> String {
+pub(crate) fn describe_divergence(model: Diagnoser, name: &NodeName, upstream: &NodeName) -> String {
     let nodes = model.node(name).zip(model.node(upstream));
     if nodes.is_some_and(|(node, upstream)| model.has_other_history_than(node, upstream)) {
         describe_histories(model, name, upstream)

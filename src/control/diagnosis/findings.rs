@@ -24,7 +24,7 @@ pub struct Finding<'a> {
     pub symptom: Symptom,
     pub subject: Subject<'a>,
     /// Its upstream, or the publisher of the subscription.
-    pub peer: Option<&'a NodeName>,
+    pub(crate) peer: Option<&'a NodeName>,
     pub cause: Cause<'a>,
 }
 
@@ -163,7 +163,7 @@ pub enum FailoverObstacle<'a> {
 
 impl<'a> Finding<'a> {
     /// A finding about a node itself.
-    pub fn new(node: &'a Node, symptom: Symptom, cause: Cause<'a>) -> Self {
+    pub(crate) fn new(node: &'a Node, symptom: Symptom, cause: Cause<'a>) -> Self {
         Self {
             node,
             symptom,
@@ -173,7 +173,7 @@ impl<'a> Finding<'a> {
         }
     }
 
-    pub fn about(self, subject: Subject<'a>) -> Self {
+    pub(crate) fn about(self, subject: Subject<'a>) -> Self {
         Self { subject, ..self }
     }
 
@@ -181,7 +181,7 @@ impl<'a> Finding<'a> {
         self.symptom.level() == Level::Problem
     }
 
-    pub fn subscription(&self) -> Option<&'a SampledSubscription> {
+    pub(crate) fn subscription(&self) -> Option<&'a SampledSubscription> {
         if let Subject::Subscription(row) = self.subject {
             Some(row)
         } else {
@@ -190,7 +190,7 @@ impl<'a> Finding<'a> {
     }
 
     /// What distinguishes it from the node's other findings with the same symptom.
-    pub fn subject_key(&self) -> String {
+    pub(crate) fn subject_key(&self) -> String {
         match self.subject {
             Subject::Node => String::new(),
             Subject::Subscription(row) => row.key(),
@@ -233,7 +233,7 @@ impl<'a> Finding<'a> {
     }
 
     /// The journal's sentence for when it is over; None where an event of its own says so, such as a start.
-    pub fn describe_end(&self) -> Option<String> {
+    pub(crate) fn describe_end(&self) -> Option<String> {
         let text = match (self.subject, self.symptom) {
             (Subject::Subscription(_), Symptom::NotConnected | Symptom::CannotApply | Symptom::NotApplying) => {
                 "{subject} on {node} is receiving changes again"

@@ -207,7 +207,7 @@ impl<'a> Diagnoser<'a> {
         )
     }
 
-    pub fn has_blocked_link(self, a: &NodeName, b: &NodeName) -> bool {
+    pub(crate) fn has_blocked_link(self, a: &NodeName, b: &NodeName) -> bool {
         self.faults_in_effect(a, b).blocks() || self.faults_in_effect(b, a).blocks()
     }
 

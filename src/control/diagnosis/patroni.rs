@@ -37,7 +37,7 @@ const CONFIG_ERRORS: [(&str, &str); 4] = [
 
 impl<'a> Diagnoser<'a> {
     /// A problem of a node's Patroni that also explains the state of its server, and so is the node's only one.
-    pub fn overriding_patroni_problem(self, node: &Node) -> Option<(Symptom, Cause<'a>)> {
+    pub(crate) fn overriding_patroni_problem(self, node: &Node) -> Option<(Symptom, Cause<'a>)> {
         let member = self.patroni.as_ref()?.member(&node.name)?;
         let lacks_data = member.is_running() && (member.waits_for_bootstrap() || member.copy_error().is_some());
         if (member.exit_reason.is_some() || lacks_data) && node.is_down() {
@@ -47,7 +47,7 @@ impl<'a> Diagnoser<'a> {
     }
 
     /// What is wrong with a node's Patroni. A node that is down or frozen as a whole has no such problem.
-    pub fn patroni_problem(self, node: &Node) -> Option<(Symptom, Cause<'a>)> {
+    pub(crate) fn patroni_problem(self, node: &Node) -> Option<(Symptom, Cause<'a>)> {
         let patroni = self.group.patroni.as_ref()?;
         let member = patroni.member(&node.name)?;
         let vacant_since = patroni
@@ -94,7 +94,7 @@ impl<'a> Diagnoser<'a> {
     }
 
     /// Explains a problem of a node's Patroni.
-    pub fn explain_patroni_problem(self, finding: &Finding) -> Analysis {
+    pub(crate) fn explain_patroni_problem(self, finding: &Finding) -> Analysis {
         let name = &finding.node.name;
         let Some(patroni) = &self.patroni else {
             return Analysis::default();

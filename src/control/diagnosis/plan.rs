@@ -69,8 +69,8 @@ impl Step {
 /// A lab command, and what the user must know before running it.
 #[derive(Clone, Debug)]
 pub(super) struct PlannedCommand {
-    pub command: Command,
-    pub caveat: Option<Caveat>,
+    pub(crate) command: Command,
+    pub(crate) caveat: Option<Caveat>,
 }
 
 impl PlannedCommand {
@@ -147,24 +147,24 @@ pub(super) enum Stakes<'a> {
 /// The first steps of the repair that keeps the other history.
 #[derive(Clone, Debug)]
 pub(super) struct OtherPlan<'a> {
-    pub keeps: &'a Node,
-    pub steps: Vec<Step>,
-    pub command: Option<Command>,
+    pub(crate) keeps: &'a Node,
+    pub(crate) steps: Vec<Step>,
+    pub(crate) command: Option<Command>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Plan<'a> {
-    pub remedy: Remedy,
+    pub(crate) remedy: Remedy,
     /// What to do by hand.
-    pub steps: Vec<Step>,
+    pub(crate) steps: Vec<Step>,
     /// What to look at, if that isn't what the analysis says.
-    pub inspect: Option<Vec<ShellLine>>,
-    pub command: Option<PlannedCommand>,
+    pub(crate) inspect: Option<Vec<ShellLine>>,
+    pub(crate) command: Option<PlannedCommand>,
     /// The command that replaces a failed primary instead of repairing it.
-    pub alternative: Option<PlannedCommand>,
-    pub other: Option<OtherPlan<'a>>,
-    pub stakes: Stakes<'a>,
-    pub notes: Vec<Note<'a>>,
+    pub(crate) alternative: Option<PlannedCommand>,
+    pub(crate) other: Option<OtherPlan<'a>>,
+    pub(crate) stakes: Stakes<'a>,
+    pub(crate) notes: Vec<Note<'a>>,
 }
 
 impl Plan<'_> {

@@ -11,11 +11,11 @@ use crate::diagnosis::findings::Finding;
 
 #[derive(Clone, Debug)]
 pub(super) struct RefusedBackup {
-    pub server: NodeName,
-    pub at: Stamp,
+    pub(crate) server: NodeName,
+    pub(crate) at: Stamp,
     /// See `KnownError::for_base_backup`.
-    pub advice: &'static str,
-    pub evidence: String,
+    pub(crate) advice: &'static str,
+    pub(crate) evidence: String,
 }
 
 impl<'a> Diagnoser<'a> {

@@ -47,7 +47,7 @@ pub struct Repair<'a> {
 pub struct Repairs<'a> {
     pub list: [Repair<'a>; 2],
     /// Why they are in this order.
-    pub reason: Reason,
+    reason: Reason,
     sides: Sides<'a>,
 }
 

@@ -40,7 +40,7 @@ pub struct NodeStatus {
     pub lag_bytes: Option<u64>,
     /// How many subscriptions it has, in all databases.
     #[serde(default)]
-    pub subscriptions: usize,
+    subscriptions: usize,
     /// Whether it was seen working, and so has no problems.
     pub healthy: bool,
     /// Whether a sandbox's readers are getting stale rows from it.
@@ -114,7 +114,7 @@ impl<'a> Diagnoser<'a> {
     }
 
     /// The state of one node.
-    pub fn status_of(self, node: &'a Node) -> NodeStatus {
+    pub(crate) fn status_of(self, node: &'a Node) -> NodeStatus {
         let role = if node.is_restored {
             Some("restored copy")
         } else if node.is_primary() {

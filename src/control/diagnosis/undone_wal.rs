@@ -7,7 +7,7 @@ use crate::Diagnoser;
 
 impl<'a> Diagnoser<'a> {
     /// The server with the most WAL that the primary had before it went back in time, and no longer has.
-    pub fn server_ahead_of_restored_primary(self) -> Option<&'a Node> {
+    pub(crate) fn server_ahead_of_restored_primary(self) -> Option<&'a Node> {
         let change = self.primary_changes.last()?;
         // Patroni decides by itself which history survives.
         if self.patroni.is_some() {

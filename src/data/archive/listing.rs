@@ -32,7 +32,7 @@ pub struct StoreListing {
 #[serde(default)]
 pub struct ArchivedTimeline {
     /// The numbers of its complete segments. Recovery doesn't read `.partial` files.
-    pub segments: Ranges,
+    segments: Ranges,
     /// Its history file: each ancestor and where it was left, the oldest first. Empty if the archive lacks the file.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<(u32, Lsn)>,

@@ -55,11 +55,11 @@ pub struct KnownError {
     pub name: CauseName,
     pub activity: Activity,
     /// Its SQLSTATE, where that tells it from others. An error with another one doesn't match.
-    pub sqlstate: Option<&'static str>,
+    sqlstate: Option<&'static str>,
     /// One of these must occur in its lines. Without any, the SQLSTATE alone decides.
     pub patterns: &'static [&'static str],
     /// How its message begins, if PostgreSQL logs it as LOG or WARNING.
-    pub notices: &'static [&'static str],
+    notices: &'static [&'static str],
     /// Whether it may end without anybody's help, so that waiting is of use.
     pub may_pass: bool,
     /// Whether the last output of `restore_command` belongs to its evidence.
@@ -99,7 +99,7 @@ impl KnownError {
 }
 
 /// The first row that matches an error's lines, and the values of its holes.
-pub fn find(activity: Activity, sqlstate: Option<&str>, text: &str) -> Option<(&'static KnownError, Values)> {
+pub(crate) fn find(activity: Activity, sqlstate: Option<&str>, text: &str) -> Option<(&'static KnownError, Values)> {
     let mut rows = KNOWN_ERRORS.iter().filter(|row| row.activity == activity);
     rows.find_map(|row| Some((row, row.values_in(sqlstate, text)?)))
 }
@@ -120,7 +120,7 @@ pub fn find_by_message(text: &str) -> Option<&'static KnownError> {
 }
 
 /// The activity that a LOG or a WARNING reports as failing; None for all others.
-pub fn activity_of_notice(text: &str) -> Option<Activity> {
+pub(crate) fn activity_of_notice(text: &str) -> Option<Activity> {
     let is_notice_of = |row: &&KnownError| row.notices.iter().any(|start| text.starts_with(start));
     KNOWN_ERRORS.iter().find(is_notice_of).map(|row| row.activity)
 }

@@ -11,7 +11,7 @@ const ANYTHING: &str = "_";
 
 /// Finds a pattern in a text, and returns the values of its holes. A value ends where the pattern's next words first
 /// occur, or with its line.
-pub fn find(pattern: &'static str, text: &str) -> Option<Values> {
+pub(crate) fn find(pattern: &'static str, text: &str) -> Option<Values> {
     let (first_words, mut holes) = split_at_holes(pattern);
     let mut rest = text.split_once(first_words)?.1;
 

@@ -91,7 +91,7 @@ pub enum LinkFaultKind {
 
 impl LinkFaultKind {
     /// Whether it keeps everything from arriving. Every kind either blocks or [delays](Self::delays).
-    pub fn blocks(self) -> bool {
+    fn blocks(self) -> bool {
         match self {
             Self::Cut | Self::Refuse => true,
             Self::Slow(_) | Self::Throttle(_) | Self::Expire(_) => false,
@@ -99,7 +99,7 @@ impl LinkFaultKind {
     }
 
     /// Whether data still arrives, but may be late. After a connection has expired, data waits for the next one.
-    pub fn delays(self) -> bool {
+    fn delays(self) -> bool {
         match self {
             Self::Slow(_) | Self::Throttle(_) | Self::Expire(_) => true,
             Self::Cut | Self::Refuse => false,

@@ -141,7 +141,7 @@ impl Regions {
     }
 
     /// The round trip between two ends without any fault, in microseconds.
-    pub fn round_trip_us(&self, a: &LinkEnd, b: &LinkEnd) -> u64 {
+    fn round_trip_us(&self, a: &LinkEnd, b: &LinkEnd) -> u64 {
         match (a, b) {
             (LinkEnd::Node(a), LinkEnd::Node(b)) => self.node_round_trip_us(a, b),
             (LinkEnd::Client, LinkEnd::Node(node)) | (LinkEnd::Node(node), LinkEnd::Client) => {

@@ -247,7 +247,7 @@ pub struct TableComparison {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tables {
     pub count: usize,
-    pub names: Vec<String>,
+    names: Vec<String>,
 }
 
 impl Tables {

@@ -25,7 +25,7 @@ pub struct SettingTooLow {
     /// The requested value.
     pub value: u64,
     /// The least value that works.
-    pub minimum: u64,
+    minimum: u64,
     why: String,
 }
 

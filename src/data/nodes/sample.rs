@@ -315,12 +315,12 @@ impl LogLine {
     }
 
     /// None where `log_line_prefix` doesn't have it, and on a line that is no error.
-    pub fn sqlstate(&self) -> Option<&str> {
+    pub(crate) fn sqlstate(&self) -> Option<&str> {
         self.origin.as_ref()?.sqlstate.as_deref()
     }
 
     /// Whether it belongs to the message before it. A message's further lines begin with a blank.
-    pub fn is_detail(&self) -> bool {
+    pub(crate) fn is_detail(&self) -> bool {
         match self.severity.as_str() {
             "DETAIL" | "HINT" | "CONTEXT" | "STATEMENT" | "QUERY" | "LOCATION" | "BACKTRACE" => true,
             "" => self.text.starts_with(' '),

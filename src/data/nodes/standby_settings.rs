@@ -37,7 +37,7 @@ impl fmt::Display for Shortfall {
 
 impl Shortfall {
     /// Reads the log's DETAIL line of an error about "insufficient parameter settings"; None for any other line.
-    pub fn from_log(line: &str) -> Option<Self> {
+    pub(crate) fn from_log(line: &str) -> Option<Self> {
         let (setting, rest) = line.split_once(" = ")?;
         let (own, rest) = rest.split_once(" is a lower setting than on the primary server, where its value was ")?;
         let needed = rest.trim_end_matches('.').parse().ok()?;

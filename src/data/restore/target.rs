@@ -244,7 +244,7 @@ fn parse_timestamp(text: &str) -> Option<i64> {
 }
 
 /// Microseconds since 1970, as PostgreSQL prints a `timestamptz` in GMT.
-pub fn format_timestamp(us: i64) -> String {
+fn format_timestamp(us: i64) -> String {
     Timestamp::from_microsecond(us)
         .unwrap_or(Timestamp::UNIX_EPOCH)
         .strftime("%Y-%m-%d %H:%M:%S%.f+00")

@@ -32,7 +32,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Etcd {
     /// Where each member listens for clients.
-    pub addresses: Vec<SocketAddr>,
+    addresses: Vec<SocketAddr>,
     password: Secret,
     /// Empty until the lab has logged in.
     token: Mutex<String>,

@@ -10,12 +10,12 @@ use crate::changes::MAX_RECORDED_ROWS;
 
 /// The SQLSTATE of the notice that a statement has written. Its message is the statement's ID, the rank of its
 /// [`WriteEffect`](crate::WriteEffect), the table's `relpersistence` and its name; its detail is the database.
-pub const WROTE: &str = "RL001";
+pub(crate) const WROTE: &str = "RL001";
 /// The SQLSTATE of the notice that a transaction which has written is about to commit, or has run
 /// `SET CONSTRAINTS ALL IMMEDIATE`.
-pub const COMMITS: &str = "RL002";
+pub(crate) const COMMITS: &str = "RL002";
 /// The SQLSTATE of the notice that a permanent object was created or altered.
-pub const ALTERED: &str = "RL003";
+pub(crate) const ALTERED: &str = "RL003";
 /// The database that `CREATE DATABASE` copies, with its triggers.
 pub const TEMPLATE_DATABASE: &str = "template1";
 

@@ -31,7 +31,7 @@ impl Condition {
     }
 
     /// The condition in words.
-    pub fn describe_target(&self) -> String {
+    pub(crate) fn describe_target(&self) -> String {
         self.target_phrase().unwrap_or_else(|| {
             self.metric
                 .quantity

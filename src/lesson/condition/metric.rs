@@ -87,7 +87,7 @@ impl Metric {
     }
 
     /// When its value was read, if it isn't live: by the last `verify`, or by the last comparison of two copies.
-    pub fn last_measured_at(&self, model: Model) -> Option<Stamp> {
+    fn last_measured_at(&self, model: Model) -> Option<Stamp> {
         if self.reading_command()? == ReadingCommand::Diff {
             return model.shared.copies.is_some().then_some(model.shared.compared_at);
         }
@@ -112,7 +112,7 @@ impl Metric {
 
     /// Whether it isn't live, and its last reading says nothing about the present: there is none, a node has been
     /// promoted or has rejoined since, or it counts losses on a primary that couldn't be read.
-    pub fn needs_new_reading(&self, model: Model) -> bool {
+    pub(crate) fn needs_new_reading(&self, model: Model) -> bool {
         let Some(command) = self.reading_command() else {
             return false;
         };

@@ -96,7 +96,7 @@ pub struct Quantity {
     /// The kind of argument that it takes.
     pub of: ArgumentKind,
     /// What it is measured in.
-    pub dimension: Dimension,
+    pub(crate) dimension: Dimension,
     /// The text on the screen: `@` stands for the node, session or case, `#` for the value.
     pub(super) template: &'static str,
     pub help: &'static str,
@@ -112,7 +112,7 @@ impl PartialEq for Quantity {
 
 impl Quantity {
     /// A value with its unit.
-    pub fn format_value(&self, value: &QuantityValue) -> String {
+    pub(crate) fn format_value(&self, value: &QuantityValue) -> String {
         match (value, self.dimension) {
             (QuantityValue::Number(_), Dimension::Time) => format!("{value} ms"),
             (QuantityValue::Number(n), Dimension::Bytes) => format_bytes(n.max(0.0) as u64),
@@ -121,7 +121,7 @@ impl Quantity {
     }
 
     /// A value in a sentence for the screen.
-    pub fn describe(&self, argument: Option<&NodeName>, value: &QuantityValue) -> String {
+    pub(crate) fn describe(&self, argument: Option<&NodeName>, value: &QuantityValue) -> String {
         // A template such as "@ is # behind" makes no sentence with "unknown" in it.
         let can_show_unknown = self.template.contains(": #");
         if *value == QuantityValue::Unknown

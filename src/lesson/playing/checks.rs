@@ -26,10 +26,10 @@ pub(super) enum WatchResult {
 
 /// What was observed: `detail` for reports, `wording` for the user.
 pub(super) struct CheckEvidence {
-    pub detail: String,
-    pub wording: String,
+    pub(crate) detail: String,
+    pub(crate) wording: String,
     /// The line that a condition on a server's log has found.
-    pub log_line: Option<String>,
+    pub(crate) log_line: Option<String>,
 }
 
 impl LessonRunner<'_> {

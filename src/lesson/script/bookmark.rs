@@ -103,7 +103,7 @@ impl Script {
     }
 
     /// Takes over the results of an earlier lab.
-    pub fn restore_results(&mut self, bookmark: &Bookmark) {
+    pub(crate) fn restore_results(&mut self, bookmark: &Bookmark) {
         self.learner.first_lab = Some(bookmark.first_lab.clone());
         self.learner.has_worked_on_task |= bookmark.has_worked_on_task;
         for saved in &bookmark.results {

@@ -50,7 +50,7 @@ struct ServerRun {
 }
 
 impl CostSample {
-    pub fn of(model: Model) -> Self {
+    pub(crate) fn of(model: Model) -> Self {
         let run_of = |node: &Node| {
             let sample = node.sample.as_ref()?;
             let run = ServerRun {
@@ -77,18 +77,18 @@ impl CostSample {
 }
 
 impl RepairCosts {
-    pub fn begin_attempt(&mut self, now: CostSample) {
+    pub(crate) fn begin_attempt(&mut self, now: CostSample) {
         self.began_with_outage = now.is_outage;
         self.last_observation = Some(now);
     }
 
     /// Passes over what has happened since the last observation, because the lab did it.
-    pub fn skip_to(&mut self, now: CostSample) {
+    pub(crate) fn skip_to(&mut self, now: CostSample) {
         self.last_observation = Some(now);
     }
 
     /// Adds what has happened since the last observation.
-    pub fn count_until(&mut self, now: CostSample) {
+    pub(crate) fn count_until(&mut self, now: CostSample) {
         let Some(before) = &mut self.last_observation else {
             return;
         };

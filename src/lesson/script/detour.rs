@@ -13,11 +13,11 @@ const SLOW_STATEMENT_MS: u64 = 1_000;
 /// A command of a detour.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DetourCommand {
-    pub at: Stamp,
+    pub(crate) at: Stamp,
     /// The command that takes it back, if there is one.
-    pub undo: Option<Command>,
+    pub(crate) undo: Option<Command>,
     /// Its operation, while it is SQL whose result may yet show that it has changed nothing.
-    pub statement: Option<OpId>,
+    pub(crate) statement: Option<OpId>,
 }
 
 impl DetourCommand {
@@ -28,7 +28,7 @@ impl DetourCommand {
 
 impl Script {
     /// Whether the user is working on a turn or a task.
-    pub fn is_waiting_for_work(&self) -> bool {
+    pub(crate) fn is_waiting_for_work(&self) -> bool {
         self.is_learners_turn() || self.has_open_task()
     }
 
@@ -40,7 +40,7 @@ impl Script {
     }
 
     /// Whether the cluster is no longer as the lesson needs it, because of a detour.
-    pub fn is_on_detour(&self, now: Stamp) -> bool {
+    pub(crate) fn is_on_detour(&self, now: Stamp) -> bool {
         if !self.allows_detour() || self.jump.is_some() {
             return false;
         }
@@ -70,7 +70,7 @@ impl Script {
     }
 
     /// Declines the rebuild.
-    pub fn keep_cluster(&mut self) {
+    pub(crate) fn keep_cluster(&mut self) {
         self.detour.clear();
         self.outdated = None;
         self.mistake = None;
@@ -79,7 +79,7 @@ impl Script {
     }
 
     /// Whether only the lesson's closing texts remain, which say nothing about the cluster.
-    pub fn only_texts_remain(&self) -> bool {
+    pub(crate) fn only_texts_remain(&self) -> bool {
         let is_general =
             |step: &Step| matches!(step.kind, StepKind::Say(_)) && step.highlights.is_empty() && step.show.is_empty();
         self.steps.iter().skip(self.at).all(is_general)

@@ -34,17 +34,17 @@ impl FaultTest {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct FaultTestRun {
     /// Its index in [`Step::fault_tests`].
-    pub index: usize,
+    pub(crate) index: usize,
     /// The commands of the fault that haven't started yet; once there is a result, those that undo it.
-    pub commands: VecDeque<Command>,
+    pub(crate) commands: VecDeque<Command>,
     /// The operations of the command that is running.
-    pub ops: Vec<OpId>,
-    pub result: Option<Result<(), TestFailure>>,
+    pub(crate) ops: Vec<OpId>,
+    pub(crate) result: Option<Result<(), TestFailure>>,
 }
 
 impl Step {
     /// The queries that must hold now. Those of a running experiment take the place of the goal's.
-    pub fn queries_during(&self, run: Option<&FaultTestRun>) -> &[GoalQuery] {
+    pub(crate) fn queries_during(&self, run: Option<&FaultTestRun>) -> &[GoalQuery] {
         match run.and_then(|run| self.fault_tests.get(run.index)) {
             Some(test) => &test.queries,
             None => &self.queries,

@@ -16,12 +16,12 @@ use crate::script::{RepairTest, Script, Step, StepKind, StepProgress};
 pub struct GoalProgress {
     /// See [`Script::current_commands`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub turn_commands: Vec<Command>,
+    pub(crate) turn_commands: Vec<Command>,
     /// One for each query of the step, once it is polled.
     pub readings: Vec<QueryReading>,
     /// Whether the target state of a "Your turn", or a drill's goal, was seen not to hold: only then can the learner
     /// reach it.
-    pub was_missed: bool,
+    pub(crate) was_missed: bool,
     /// Whether it holds without anything that the learner did during the step, so that nothing is left to do.
     pub is_already_reached: bool,
     /// Whether the learner has given a command or typed in a shell during the step.
@@ -31,11 +31,11 @@ pub struct GoalProgress {
     /// Why the goal can't be reached any more.
     pub dead_end: Option<String>,
     /// In a drill: when the lab began to count the acknowledged writes, because the rest of the goal held.
-    pub counted_at: Option<Stamp>,
+    pub(crate) counted_at: Option<Stamp>,
     /// Since when the step's `during` has been paused, because a value is unknown.
-    pub paused_at: Option<Stamp>,
+    pub(crate) paused_at: Option<Stamp>,
     /// One for each entry of the step's feedback, once it is polled.
-    pub feedback_readings: Vec<QueryReading>,
+    pub(crate) feedback_readings: Vec<QueryReading>,
     /// One for each node whose configuration files the step may change.
     pub config_readings: BTreeMap<NodeName, QueryReading>,
     /// What is wrong with those files, or else the sentence of the first entry that has one.

@@ -164,13 +164,13 @@ impl Script {
     }
 
     /// Whether the learner's own row is the subject. It stays so until a text highlights something else.
-    pub fn is_about_own_row(&self) -> bool {
+    pub(crate) fn is_about_own_row(&self) -> bool {
         let mut latest = self.highlights_so_far().next().into_iter().flatten();
         latest.any(|target| *target == HighlightTarget::Part(ScreenPart::OwnRow))
     }
 
     /// Whether any text is about the learner's own row.
-    pub fn highlights_own_row(&self) -> bool {
+    pub(crate) fn highlights_own_row(&self) -> bool {
         let mut all = self.steps.iter().flat_map(|step| &step.highlights);
         all.any(|target| *target == HighlightTarget::Part(ScreenPart::OwnRow))
     }

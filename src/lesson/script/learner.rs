@@ -51,7 +51,7 @@ pub struct LearnerRecord {
     pub has_reached_last_text: bool,
     /// Whether the learner has given a command during a task, or had a shell then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_worked_on_task: bool,
+    pub(crate) has_worked_on_task: bool,
     pub commands: Vec<LearnerCommand>,
     /// How many more commands there were.
     pub commands_omitted: usize,
@@ -87,7 +87,7 @@ impl Script {
     }
 
     /// Records the hints that the current step shows.
-    pub fn record_hints(&mut self) {
+    pub(crate) fn record_hints(&mut self) {
         let shown = self.hints;
         self.update_record(self.at, |record| {
             record.hints = record.hints.max(shown + usize::from(record.asked_why));
@@ -95,7 +95,7 @@ impl Script {
     }
 
     /// Records that the learner has asked for the causes that a task hides.
-    pub fn record_why(&mut self) {
+    pub(crate) fn record_why(&mut self) {
         let Some(goal) = self.goal_that_hides_causes() else {
             return;
         };
@@ -108,7 +108,7 @@ impl Script {
     }
 
     /// Records an answer to the current question.
-    pub fn record_answer(&mut self, choice: usize) {
+    pub(crate) fn record_answer(&mut self, choice: usize) {
         self.answers.insert(self.at, choice);
         self.update_record(self.at, |record| {
             record.first_answer.get_or_insert(choice);
@@ -116,7 +116,7 @@ impl Script {
     }
 
     /// Records that the lab passes the current question, or runs the current step of a solution.
-    pub fn record_given_away(&mut self) {
+    pub(crate) fn record_given_away(&mut self) {
         let is_question = self.question_at_step(self.at).is_some();
         let step = if is_question {
             self.at
@@ -129,7 +129,7 @@ impl Script {
     }
 
     /// Records that the current goal is reached.
-    pub fn record_goal_reached(&mut self) {
+    pub(crate) fn record_goal_reached(&mut self) {
         let is_learners_attempt = self.is_interactive() && !self.showing_solution;
         self.update_record(self.at, |record| {
             let solver = if is_learners_attempt && !record.is_given_away {
@@ -145,13 +145,13 @@ impl Script {
 
     /// Records that the learner gives up the current task. A goal that was reached in an earlier attempt keeps its
     /// points.
-    pub fn record_given_up(&mut self) {
+    pub(crate) fn record_given_up(&mut self) {
         self.has_given_up = true;
         self.update_record(self.at, |record| record.is_given_up = record.solved_by.is_none());
     }
 
     /// Begins and ends attempts, and notes the lesson's end. Called whenever the lesson has to wait.
-    pub fn record_attempts(&mut self, now: Stamp) {
+    pub(crate) fn record_attempts(&mut self, now: Stamp) {
         if !self.interactive {
             return;
         }
@@ -188,7 +188,7 @@ impl Script {
     }
 
     /// Records a command that the learner gave before the lesson's end.
-    pub fn record_command(&mut self, now: Stamp, command: &Command, refused: bool) {
+    pub(crate) fn record_command(&mut self, now: Stamp, command: &Command, refused: bool) {
         if !self.interactive || self.learner.finished_at.is_some() {
             return;
         }

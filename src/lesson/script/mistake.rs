@@ -44,7 +44,7 @@ pub enum ExpectedRole {
 
 impl Mistake {
     /// The node that it happened to, if it is about one.
-    pub fn node(&self) -> Option<&NodeName> {
+    pub(crate) fn node(&self) -> Option<&NodeName> {
         match &self.kind {
             MistakeKind::Stopped(node) | MistakeKind::Promoted(node) => Some(node),
             MistakeKind::Forbidden(_) | MistakeKind::StepFailed(_) => None,

@@ -21,7 +21,7 @@ impl Script {
     }
 
     /// Goes to the next speed, if there is one.
-    pub fn change_pace(&mut self, faster: bool) {
+    pub(crate) fn change_pace(&mut self, faster: bool) {
         let max_speed = SPEEDS.len() as i8 - 1 - DEFAULT_SPEED;
         let wanted = if faster {
             self.speed.saturating_add(1)

@@ -32,7 +32,7 @@ pub struct ExpectedResult {
 
 impl ExpectedResult {
     /// What is wrong with a result, if something is.
-    pub fn describe_mismatch(&self, actual: &SqlResult) -> Option<String> {
+    pub(crate) fn describe_mismatch(&self, actual: &SqlResult) -> Option<String> {
         match (&self.error, &actual.error) {
             (None, Some((state, message))) => return Some(format!("SQLSTATE {state}: {message}")),
             (Some(expected), None) => return Some(format!("no error, where SQLSTATE {expected} was expected")),
@@ -70,7 +70,7 @@ impl ExpectedResult {
 
 impl Script {
     /// Whether the current step is retrying its statement.
-    pub fn is_retrying(&self) -> bool {
+    pub(crate) fn is_retrying(&self) -> bool {
         self.current_step().and_then(Step::query).is_some() && self.progress.command_or_attempt_index() > 0
     }
 

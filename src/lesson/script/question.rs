@@ -56,7 +56,7 @@ impl Script {
     }
 
     /// The right answer to the question of a step, and whether the user's was right.
-    pub fn describe_answer(&self, step: usize) -> String {
+    pub(crate) fn describe_answer(&self, step: usize) -> String {
         if self.hides_answer(step) {
             return "In a student's copy, the answer only appears after you have submitted your own.".to_owned();
         }

@@ -15,7 +15,7 @@ pub struct RepairTest {
     /// The experiment or baseline that is in progress.
     pub running: Option<QueryRun>,
     /// Its result, until the lesson has handled it.
-    pub result: Option<Result<(), TestFailure>>,
+    pub(crate) result: Option<Result<(), TestFailure>>,
     /// Why the last test failed.
     pub failure: Option<TestFailure>,
     /// When the last test began.
@@ -27,20 +27,20 @@ pub struct RepairTest {
     /// Whether the learner has typed in a shell, and hasn't asked for the test since.
     pub needs_request: bool,
     /// The lesson's own experiment that is in progress.
-    pub fault: Option<FaultTestRun>,
+    pub(crate) fault: Option<FaultTestRun>,
     /// The debrief's lost writes before this task's test first found any.
-    pub lost_writes_before: Option<u64>,
+    pub(crate) lost_writes_before: Option<u64>,
 }
 
 impl RepairTest {
     /// Lets the test start, continue or run again.
-    pub fn request(&mut self, now: Stamp) {
+    pub(crate) fn request(&mut self, now: Stamp) {
         self.needs_request = false;
         self.last_command_at = Some(now);
     }
 
     /// Whether the cluster may have changed since the last test began. Otherwise another one would only repeat it.
-    pub fn is_due(&self) -> bool {
+    pub(crate) fn is_due(&self) -> bool {
         self.last_command_at >= self.started_at
     }
 }
@@ -65,13 +65,13 @@ impl Script {
     }
 
     /// Whether the running test has restarted the servers.
-    pub fn has_test_restarted(&self) -> bool {
+    pub(crate) fn has_test_restarted(&self) -> bool {
         let passed = self.goal.test.passed.unwrap_or(0);
         self.experiments().iter().take(passed).any(Experiment::is_restart)
     }
 
     /// The experiment that is running or comes next. After a restart, the others are repeated.
-    pub fn next_experiment(&self) -> Option<&Experiment> {
+    pub(crate) fn next_experiment(&self) -> Option<&Experiment> {
         let passed = self.goal.test.passed?;
         let all = self.experiments();
         if !self.has_test_restarted() {

@@ -28,29 +28,29 @@ pub struct TextMoment {
     /// The last time at which the cluster was as the text describes it.
     pub at: Stamp,
     /// Whether an action before it has since been changed in the file.
-    pub is_outdated: bool,
+    pub(crate) is_outdated: bool,
 }
 
 /// The state of the latest text's screen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TextScreen {
-    pub step: usize,
+    pub(crate) step: usize,
     /// When the text appeared.
     pub since: Stamp,
     /// Whether the cluster is as the text describes it now.
     pub is_undisturbed: bool,
     /// Whether the lesson has run a step since the text appeared, or the user has begun their work.
-    pub is_closed: bool,
+    pub(crate) is_closed: bool,
     /// Whether everything on it has been read after the text appeared.
     pub is_up_to_date: bool,
     /// When the watched query was asked for, while there is no answer.
     pub watch_asked_at: Option<Stamp>,
-    pub is_watch_read: bool,
+    pub(crate) is_watch_read: bool,
 }
 
 impl Script {
     /// The text at which the lesson is waiting, if it isn't running a step.
-    pub fn waiting_text_index(&self) -> Option<usize> {
+    pub(crate) fn waiting_text_index(&self) -> Option<usize> {
         let is_read = matches!(
             self.progress,
             StepProgress::Reading(_) | StepProgress::Asking(_) | StepProgress::Refreshing { .. }
@@ -64,7 +64,7 @@ impl Script {
     }
 
     /// The latest moment of this text.
-    pub fn own_moment_of_text(&self, step: usize) -> Option<&TextMoment> {
+    pub(crate) fn own_moment_of_text(&self, step: usize) -> Option<&TextMoment> {
         let mut latest_first = self.text_moments.iter().rev();
         latest_first.find(|moment| moment.step == step && !moment.is_outdated)
     }

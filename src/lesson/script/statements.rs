@@ -21,7 +21,7 @@ pub struct LessonStatement {
 
 impl Script {
     /// Records the SQL of a command of the current step, for the text after it. A retry replaces the earlier attempt.
-    pub fn record_sql(&mut self, command: &Command, ops: &[OpId]) {
+    pub(crate) fn record_sql(&mut self, command: &Command, ops: &[OpId]) {
         let Some(sql) = command.sql() else {
             return;
         };
@@ -41,7 +41,7 @@ impl Script {
     }
 
     /// The same for the learner's SQL in a turn, of which only the last attempt stays.
-    pub fn record_learners_sql(&mut self, command: &Command, ops: &[OpId]) {
+    pub(crate) fn record_learners_sql(&mut self, command: &Command, ops: &[OpId]) {
         if command.sql().is_some() {
             let step = self.at;
             self.statements.retain(|statement| statement.step != step);

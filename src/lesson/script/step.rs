@@ -195,7 +195,7 @@ impl Step {
     }
 
     /// Its name in a sentence about its result.
-    pub fn name_for_result(&self, ok: bool) -> &str {
+    pub(crate) fn name_for_result(&self, ok: bool) -> &str {
         if !ok && matches!(self.kind, StepKind::Goal { .. }) {
             "the goal was not reached"
         } else {

@@ -8,7 +8,7 @@ use crate::script::{LEFT_TO_LEARNER, Script, Step, StepKind};
 
 impl Script {
     /// The first step of the lab's solution for the current goal, if it has one.
-    pub fn first_solution_step(&self) -> Option<usize> {
+    pub(crate) fn first_solution_step(&self) -> Option<usize> {
         if !self.has_open_task() {
             return None;
         }

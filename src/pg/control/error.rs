@@ -132,12 +132,12 @@ impl ControlError {
     }
 
     /// 53300: the server works, but has no free connection slot.
-    pub fn is_too_many_connections(&self) -> bool {
+    pub(crate) fn is_too_many_connections(&self) -> bool {
         self.sqlstate() == Some("53300")
     }
 
     /// Whether the server is in recovery with `hot_standby = off`. Its SQLSTATE is that of any server that starts.
-    pub fn is_hot_standby_off(&self) -> bool {
+    pub(crate) fn is_hot_standby_off(&self) -> bool {
         matches!(self, Self::Server(error) if error.detail.as_deref() == Some("Hot standby mode is disabled."))
     }
 

@@ -14,7 +14,7 @@ pub const TEST_DATABASE: &str = "test";
 ///
 /// Only the server knows which locales it has. The choice is libc's `en_US.UTF-8`, as in the official image; else ICU's
 /// `en-US`, which sorts similarly; else `C.UTF-8`. `file_copy` writes little WAL, which each node would have to copy.
-pub fn test_database_script() -> String {
+pub(crate) fn test_database_script() -> String {
     let mut script = format!(
         "\
 SELECT format('LOCALE %L', libc) || CASE WHEN libc !~ '^en' AND has_icu THEN ' LOCALE_PROVIDER icu ICU_LOCALE ''en-US''' ELSE '' END AS locale

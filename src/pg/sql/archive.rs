@@ -8,7 +8,7 @@ use crate::files::{ARCHIVE_DIR, BACKUPS_DIR};
 use crate::quote::literal;
 
 /// One row for an [`ArchiverSample`](replab_data::archive::ArchiverSample).
-pub const ARCHIVER: &str = "\
+pub(crate) const ARCHIVER: &str = "\
 SELECT current_setting('archive_command'), current_setting('archive_timeout') <> '0', a.archived_count, a.failed_count,
     CASE WHEN a.last_failed_time > coalesce(a.last_archived_time, '-infinity') THEN a.last_failed_wal END,
     r.files, r.segments * pg_size_bytes(current_setting('wal_segment_size')), a.last_archived_wal
@@ -35,7 +35,7 @@ pub fn is_still_archiving(archived: u64, failed: u64) -> String {
 /// A row for each entry of the store's directories: the directory, the name, and in the archive its size. A history
 /// file comes with its contents, and any other gzipped file with its last four bytes. What is removed meanwhile causes no
 /// error.
-pub fn list_store(store: &str) -> String {
+pub(crate) fn list_store(store: &str) -> String {
     let store = literal(store);
     format!(
         "SELECT dir, name, size, \
@@ -53,7 +53,7 @@ pub fn list_store(store: &str) -> String {
 /// `pg_basebackup` copies `pg_control` as the last file of the server, then writes `backup_manifest.tmp`, and renames
 /// that when it has the WAL too. A backup without a manifest is complete once its `pg_control` is a second old. File
 /// times are rounded down to seconds.
-pub fn measure_backup(store: &str, name: &str) -> String {
+pub(crate) fn measure_backup(store: &str, name: &str) -> String {
     let path = literal(&format!("{store}/{BACKUPS_DIR}/{name}"));
     format!(
         "WITH RECURSIVE tree AS (\

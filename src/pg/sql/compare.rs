@@ -3,7 +3,7 @@
 use crate::quote::literal;
 
 /// Rows that each method writes or reads.
-pub const ROWS: i32 = 100;
+pub(crate) const ROWS: i32 = 100;
 
 pub const CREATE: &str = "\
 DROP TABLE IF EXISTS public.compared;
@@ -17,29 +17,29 @@ pub const LOCAL: &str = "SET synchronous_commit = local";
 /// One row, prepared: client and number.
 pub const INSERT: &str = "INSERT INTO public.compared (client, seq) VALUES ($1, $2)";
 /// Rows as text from the client.
-pub const COPY: &str = "COPY public.compared (client, seq) FROM STDIN";
+pub(crate) const COPY: &str = "COPY public.compared (client, seq) FROM STDIN";
 /// The ids of 100 rows. [`select_child_row`] reads what belongs to each.
-pub const PARENTS: &str = "SELECT id FROM public.compared ORDER BY id LIMIT 100";
+pub(crate) const PARENTS: &str = "SELECT id FROM public.compared ORDER BY id LIMIT 100";
 /// Reads [`PARENTS`] and what belongs to each in one statement.
-pub const JOIN: &str =
+pub(crate) const JOIN: &str =
     "SELECT a.id, b.seq FROM public.compared a JOIN public.compared b ON b.id = a.id + 1 ORDER BY a.id LIMIT 100";
 
-pub fn insert_row(row: i32) -> String {
+pub(crate) fn insert_row(row: i32) -> String {
     format!("INSERT INTO public.compared (client, seq) VALUES (0, {row})")
 }
 
-pub fn insert_all() -> String {
+pub(crate) fn insert_all() -> String {
     let rows: Vec<String> = (0..ROWS).map(|row| format!("(0, {row})")).collect();
     format!("INSERT INTO public.compared (client, seq) VALUES {}", rows.join(", "))
 }
 
 /// All rows as [`COPY`] reads them.
-pub fn copy_data() -> String {
+pub(crate) fn copy_data() -> String {
     (0..ROWS).map(|row| format!("0\t{row}\n")).collect()
 }
 
 /// What belongs to one row: here the next row.
-pub fn select_child_row(row: i32) -> String {
+pub(crate) fn select_child_row(row: i32) -> String {
     format!("SELECT seq FROM public.compared WHERE id = {}", row + 2)
 }
 

@@ -134,7 +134,7 @@ pub struct Checksums {
 /// The checksum of one column's values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ColumnChecksum {
-    pub sum: String,
+    sum: String,
     /// The hash of its value, if all rows have the same.
     pub only_value: Option<String>,
 }

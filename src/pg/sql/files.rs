@@ -4,7 +4,7 @@
 //! A superuser runs these queries, so they must not find a function that a lesson has created in `public`.
 
 /// One JSON object, which `config_files::Facts` describes.
-pub const FACTS: &str = "\
+pub(crate) const FACTS: &str = "\
 WITH lines AS MATERIALIZED (
     SELECT * FROM pg_show_all_file_settings()
 ), settings AS MATERIALIZED (
@@ -36,7 +36,7 @@ SELECT line_number, type, database, user_name, address, auth_method, error FROM 
 
 /// `fingerprint` changes whenever the result of [`FACTS`] may have changed, and costs far less.
 /// `directory_stamp` changes when the data directory is copied or rewound, which writes `pg_ident.conf` again.
-pub const FINGERPRINT: &str = "\
+pub(crate) const FINGERPRINT: &str = "\
 SELECT concat(pg_conf_load_time(), (pg_stat_file(current_setting('hba_file'), true)).modification,
     ARRAY(SELECT f FROM pg_show_all_file_settings() f)) AS fingerprint,
     concat((pg_stat_file(current_setting('ident_file'), true)).change) AS directory_stamp";

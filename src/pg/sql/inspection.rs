@@ -8,7 +8,7 @@
 /// advances its `catalog_xmin` only every 15 seconds or less often, so that doesn't count. Nor does a standby's `xmin` that only
 /// follows an open transaction of this server. A conflict with a snapshot concerns one database, and nothing shows which,
 /// so it has a blocker only if all old snapshots are in the same one.
-pub const WAITS: &str = "\
+pub(crate) const WAITS: &str = "\
 WITH activity AS MATERIALIZED (
     SELECT pid, datid, backend_type, application_name, wait_event_type, wait_event, backend_xid, backend_xmin, xact_start, query
     FROM pg_stat_get_activity(NULL)
@@ -56,7 +56,7 @@ SELECT ARRAY(SELECT to_json(w)::text FROM waits w) AS waits,
 
 /// A row for the subscription `$1` of this database. `copy_prefix` is the start of the names of its copies' slots.
 /// `received` and `silent_ms` are about the apply worker, and `copied_bytes` is about the copies that are running.
-pub const SUBSCRIPTION: &str = "\
+pub(crate) const SUBSCRIPTION: &str = "\
 SELECT s.subpublications AS publications, s.subslotname::text AS slot, format('pg_%s_sync_', s.oid) AS copy_prefix,
     w.pids AS workers, w.received, w.silent_ms,
     ARRAY(SELECT srrelid::regclass::text FROM pg_subscription_rel WHERE srsubid = s.oid) AS tables,
@@ -73,7 +73,7 @@ WHERE s.subname = $1::text AND s.subdbid = (SELECT oid FROM pg_database WHERE da
 
 /// One row for a subscription with the publications `$1` and the slot `$2`: the end of the WAL, the slot's WAL sender, the
 /// publications that don't exist, and whether a table of this database is locked exclusively.
-pub const PUBLICATIONS: &str = "\
+pub(crate) const PUBLICATIONS: &str = "\
 SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END AS wal,
     (SELECT active_pid FROM pg_get_replication_slots() WHERE slot_name = $2::text) AS sender,
     ARRAY(SELECT name FROM unnest($1::text[]) name WHERE NOT EXISTS (SELECT FROM pg_publication WHERE pubname = name)) AS missing_publications,
@@ -86,7 +86,7 @@ SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_curre
 ///
 /// Listing the tables locks them from PostgreSQL 16 on. So this runs only if [`PUBLICATIONS`] has seen no lock, and gives up
 /// quickly on a new one.
-pub const PUBLISHED_TABLES: &str = "\
+pub(crate) const PUBLISHED_TABLES: &str = "\
 WITH published AS MATERIALIZED (
     SELECT DISTINCT t.relid FROM pg_publication p, pg_get_publication_tables(p.pubname::text) t WHERE p.pubname = ANY ($1::text[])
 ), subscribed AS MATERIALIZED (
@@ -102,7 +102,7 @@ WHERE set_config('lock_timeout', '100ms', true) IS NOT NULL";
 
 /// The oldest transaction that has written and has been open for a while: its process, its last statement and its age in
 /// seconds. A prepared transaction has the process id 0.
-pub const OLDEST_WRITER: &str = "\
+pub(crate) const OLDEST_WRITER: &str = "\
 SELECT pid, left(query, 120) AS query, date_part('epoch', clock_timestamp() - began)::bigint AS open_s FROM (
     SELECT pid, query, xact_start, backend_xid FROM pg_stat_get_activity(NULL) WHERE backend_xid IS NOT NULL
     UNION ALL SELECT 0, format('PREPARE TRANSACTION %L', gid), prepared, transaction FROM pg_prepared_xact()
@@ -112,7 +112,7 @@ WHERE began < clock_timestamp() - interval '1 second' ORDER BY age(xid) DESC LIM
 /// The lines of the configuration files that can't be applied. Values are left out, because they may contain passwords.
 /// `pending_setting` is the setting's name if it is waiting for a restart. A line of `pg_hba.conf` that has a `type` was
 /// understood, and its `error` is only a remark.
-pub const CONFIG_ERRORS: &str = "\
+pub(crate) const CONFIG_ERRORS: &str = "\
 SELECT sourceline, sourcefile, concat_ws(': ', name, error) AS error,
     (SELECT s.name FROM pg_show_all_settings() s WHERE s.name = lower(f.name) AND pending_restart) AS pending_setting
 FROM pg_show_all_file_settings() f
@@ -123,12 +123,12 @@ WHERE type IS NULL AND error IS NOT NULL AND (pg_stat_file(current_setting('hba_
 
 /// Reads those files again, and sends the reason for each error as a notice. Nothing else tells a valid change that
 /// needs a restart from an invalid one, because `pending_restart` stays set after an earlier, valid change.
-pub const EXPLAIN_CONFIG_ERRORS: &str =
+pub(crate) const EXPLAIN_CONFIG_ERRORS: &str =
     "SELECT set_config('client_min_messages', 'debug3', true); SELECT FROM pg_show_all_file_settings()";
 
 /// A row if the role `$1` and the database `$2` exist, and `pg_hba.conf` either has a line that a password doesn't pass, or
 /// has no line of the type `$3` for everyone. The lab's own line for `postgres` doesn't count for other roles.
-pub const MAY_REFUSE_APPLICATION: &str = "\
+pub(crate) const MAY_REFUSE_APPLICATION: &str = "\
 SELECT FROM pg_roles, pg_database WHERE rolname = $1::text AND datname = $2::text
     AND (SELECT bool_or(auth_method NOT IN ('scram-sha-256', 'md5', 'password', 'trust') AND (user_name <> '{postgres}' OR $1::text = 'postgres'))
         OR NOT bool_or(type = $3::text AND database = '{all}' AND user_name = '{all}'
@@ -136,11 +136,11 @@ SELECT FROM pg_roles, pg_database WHERE rolname = $1::text AND datname = $2::tex
 
 /// A row if `primary_conninfo` is set, but no signal file makes the server use it at a start. A promoted server keeps that
 /// setting, so a primary only counts on its first timeline.
-pub const LACKS_STANDBY_SIGNAL: &str = "\
+pub(crate) const LACKS_STANDBY_SIGNAL: &str = "\
 SELECT WHERE CASE WHEN current_setting('primary_conninfo') = '' THEN false
     WHEN (pg_stat_file('standby.signal', true)).size IS NOT NULL OR (pg_stat_file('recovery.signal', true)).size IS NOT NULL THEN false
     WHEN pg_is_in_recovery() THEN true
     ELSE pg_walfile_name(pg_current_wal_lsn()) LIKE '00000001%' END";
 
 /// Those of the tables `$1` that this database doesn't have.
-pub const MISSING_TABLES: &str = "SELECT name FROM unnest($1::text[]) name WHERE to_regclass(name) IS NULL";
+pub(crate) const MISSING_TABLES: &str = "SELECT name FROM unnest($1::text[]) name WHERE to_regclass(name) IS NULL";

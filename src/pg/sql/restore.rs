@@ -36,7 +36,7 @@ ORDER BY 1";
 
 /// All databases that allow connections, also those that an unfinished DROP DATABASE has marked as invalid. Templates
 /// are left out: a connection would make CREATE DATABASE fail.
-pub const OTHER_DATABASES: &str =
+pub(crate) const OTHER_DATABASES: &str =
     "SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate AND datname <> current_database()";
 
 /// Returns the LSN of the new point (manual, "Backup Control Functions").

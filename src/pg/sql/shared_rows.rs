@@ -108,7 +108,7 @@ pub const SKIP_ISSUED_KEYS: &str = "SELECT setval('replab.keys', nextval('replab
 /// The writers' statement: always a new row in `replab.writes`, and in the same transaction the changes that `mix`
 /// wants. A changed row's value names the write. A client's number shows its group (`CLIENTS_PER_GROUP`), and each
 /// group has its own keys.
-pub fn writer_statement(mix: Option<WriteMix>) -> String {
+pub(crate) fn writer_statement(mix: Option<WriteMix>) -> String {
     let insert = format!(
         "{} RETURNING pg_catalog.current_setting('synchronous_commit')",
         super::INSERT

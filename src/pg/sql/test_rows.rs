@@ -66,7 +66,7 @@ pub struct TestColumn {
 }
 
 impl UserTable {
-    pub fn qualified_name(&self) -> String {
+    fn qualified_name(&self) -> String {
         format!("{}.{}", ident(&self.schema), ident(&self.name))
     }
 

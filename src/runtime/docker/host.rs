@@ -29,7 +29,7 @@ pub(super) enum EngineHost {
 pub(super) struct SshLogin {
     /// "user@host", as ssh takes it.
     pub(super) to: String,
-    pub(super) port: Option<u16>,
+    port: Option<u16>,
     pub(super) socket: PathBuf,
 }
 

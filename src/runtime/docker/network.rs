@@ -139,7 +139,7 @@ fn has_interface(proc_net_dev: &str, name: &str) -> bool {
 }
 
 /// Whether this host has the address: only then can a program listen on it.
-pub(super) fn is_own_address(address: IpAddr) -> bool {
+fn is_own_address(address: IpAddr) -> bool {
     TcpListener::bind((address, 0)).is_ok()
 }
 

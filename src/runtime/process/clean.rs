@@ -125,7 +125,7 @@ fn remove_template(dir: &Path, operation: String) -> Result<()> {
 }
 
 /// Kills the processes in a lab's directory and removes it; succeeds if it is gone.
-pub fn remove_lab_dir(lab: &Path) -> Result<()> {
+pub(crate) fn remove_lab_dir(lab: &Path) -> Result<()> {
     let what = format!("remove {}", lab.display());
     if !lab.exists() {
         return Ok(());

@@ -34,7 +34,7 @@ const OPERATION: &str = "fetch PostgreSQL";
 const POSTGRESQL: &str = "PostgreSQL";
 const PROGRAMS_FILE: &str = "programs.json";
 /// The kind of an installation in the list of `clean`.
-pub const PROGRAMS: &str = "programs";
+pub(crate) const PROGRAMS: &str = "programs";
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(200);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// Disk space needed for the packages and their contents.

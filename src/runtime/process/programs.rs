@@ -93,7 +93,7 @@ impl Programs {
     }
 
     /// The major version, 15.
-    pub fn major(&self) -> u32 {
+    pub(crate) fn major(&self) -> u32 {
         self.major
     }
 

@@ -3,7 +3,7 @@
 use super::{FieldKind, TableSchema, optional_field, required_field};
 
 /// A `course.toml`.
-pub static COURSE: TableSchema = TableSchema {
+pub(crate) static COURSE: TableSchema = TableSchema {
     what: "a course",
     fields: &[
         required_field("title", FieldKind::Text, "the course's title"),
@@ -52,7 +52,7 @@ pub static COURSE: TableSchema = TableSchema {
 };
 
 /// The file of `grade --extensions`.
-pub static EXTENSIONS: TableSchema = TableSchema {
+pub(crate) static EXTENSIONS: TableSchema = TableSchema {
     what: "a list of extensions",
     fields: &[optional_field(
         "extension",

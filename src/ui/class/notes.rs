@@ -24,11 +24,11 @@ pub struct Notes {
     /// The lesson's title.
     pub title: String,
     /// The chapter.
-    pub chapter: Option<String>,
+    chapter: Option<String>,
     /// The number of the present text, from 1, as on the lesson's screen.
     pub step: usize,
     /// How many texts there are.
-    pub steps: usize,
+    steps: usize,
     /// The present step, in a line.
     #[serde(rename = "now")]
     pub current_step: String,
@@ -36,19 +36,19 @@ pub struct Notes {
     pub state: String,
     /// The text that the learners read, in markdown; a question with its choices.
     #[serde(default)]
-    pub text: String,
+    text: String,
     /// The number of the chapter, from 1; 0 before the first.
     #[serde(default)]
     pub chapter_number: usize,
     /// The presenter's note for this step.
-    pub note: Option<String>,
+    note: Option<String>,
     /// The next step, in a line.
     pub next: Option<String>,
     /// The next note after this step's: its text's number, and what it says.
     #[serde(rename = "coming")]
     pub next_note: Option<(usize, String)>,
     /// When the lesson began, in microseconds of the lab's life.
-    pub began_us: Option<u64>,
+    began_us: Option<u64>,
     /// Where the lesson stands in its class, if it is one.
     pub class: Option<Schedule>,
     /// What covers the cluster on the lab's screen and takes the keys there: a window, or the past.
@@ -103,7 +103,7 @@ impl Notes {
     }
 
     /// How long the lesson has been running, in minutes and seconds.
-    pub fn format_running_time(&self, lab_age_us: u64) -> String {
+    fn format_running_time(&self, lab_age_us: u64) -> String {
         Stamp(lab_age_us.saturating_sub(self.began_us.unwrap_or(lab_age_us))).format_elapsed()
     }
 

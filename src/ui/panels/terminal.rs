@@ -23,7 +23,7 @@ pub(crate) mod render;
 
 /// In a terminal, these keys go to the next node and to the other terminal.
 pub(crate) const NEXT_NODE_KEY: Key = Key::F2;
-pub(crate) const OTHER_TERMINAL_KEY: Key = Key::F6;
+const OTHER_TERMINAL_KEY: Key = Key::F6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -218,14 +218,14 @@ pub struct TerminalRequest {
 
 impl View {
     /// The terminals in the console, from the left. The past has none.
-    pub fn shown_terminals(&self) -> impl Iterator<Item = &Terminal> {
+    pub(crate) fn shown_terminals(&self) -> impl Iterator<Item = &Terminal> {
         let is_live = self.past.is_none() && !self.shows_earlier_text;
         let shown = if is_live { &self.terminals.shown[..] } else { &[] };
         shown.iter().filter_map(|id| self.terminals.get(*id))
     }
 
     /// The shown terminal that has the keys, or had them last.
-    pub fn current_terminal(&self) -> Option<&Terminal> {
+    pub(crate) fn current_terminal(&self) -> Option<&Terminal> {
         self.shown_terminals()
             .find(|terminal| terminal.id == self.terminals.current)
     }

@@ -10,7 +10,7 @@ use crate::theme::Theme;
 // The words that a drawing may leave out, because the glyph or the sync state already shows them.
 pub(crate) const PRIMARY: &str = "primary";
 pub(crate) const STANDBY: &str = "standby";
-pub(crate) const LAST_KNOWN: &str = "last known";
+const LAST_KNOWN: &str = "last known";
 
 pub(crate) struct NodeBadge {
     /// One column wide.

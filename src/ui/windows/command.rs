@@ -39,7 +39,7 @@ impl CommandWindow {
     }
 
     /// Offers to watch the user's last query. If that is being watched already, it offers the end of the watch.
-    pub fn for_watch(model: LabModel) -> Self {
+    pub(crate) fn for_watch(model: LabModel) -> Self {
         let watched = model.shared.watch.as_ref().map(|watch| watch.query.as_str());
         let last_query = model.shared.last_query_of_user();
         let argument = match last_query.as_deref() {

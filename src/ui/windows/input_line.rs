@@ -12,7 +12,7 @@ use crate::text::prose;
 use crate::theme::Theme;
 use crate::widgets;
 
-pub const MAX_INSERTED_CHARS: usize = 10_000;
+const MAX_INSERTED_CHARS: usize = 10_000;
 
 /// A line of text being typed.
 #[derive(Clone, Debug, Default)]
@@ -44,7 +44,7 @@ impl InputLine {
     }
 
     /// Inserts at most [`MAX_INSERTED_CHARS`]; control characters become blanks.
-    pub fn insert(&mut self, text: &str) {
+    pub(crate) fn insert(&mut self, text: &str) {
         let inserted: String = text.chars().take(MAX_INSERTED_CHARS).collect();
         let (before, after) = self.split_at_cursor();
         let start = format!("{before}{}", inserted.replace(char::is_control, " "));

@@ -61,11 +61,11 @@ impl RuleKind {
 pub struct RuleWindow {
     kind: RuleKind,
     /// How many standbys must confirm.
-    pub k: u32,
+    k: u32,
     /// Names in their order, and whether the rule lists each.
-    pub names: Vec<(String, bool)>,
+    names: Vec<(String, bool)>,
     /// The line under the cursor.
-    pub line: usize,
+    line: usize,
 }
 
 impl RuleWindow {

@@ -23,9 +23,9 @@ const PAPER: Style = Style::new().fg(Color::Indexed(16)).bg(Color::Indexed(231))
 #[derive(Debug, Default)]
 pub struct ShareWindow {
     /// Whether it shows the teacher's list, and not the address.
-    pub shows_list: bool,
+    shows_list: bool,
     /// First line of the list shown.
-    pub scroll: usize,
+    scroll: usize,
 }
 
 impl Window for ShareWindow {

@@ -38,7 +38,7 @@ fn publishing_groups(model: LabModel<'_>) -> Vec<&GroupName> {
 #[derive(Debug, Default)]
 pub struct SharedRowsWindow {
     /// The cursor; each of the other groups has a list of commands.
-    pub list: CommandList,
+    list: CommandList,
 }
 
 impl SharedRowsWindow {

@@ -25,7 +25,7 @@ pub struct StepsWindow {
 
 impl StepsWindow {
     /// Shows the selected entry, or the last action.
-    pub fn new(model: LabModel, view: &View) -> Self {
+    pub(crate) fn new(model: LabModel, view: &View) -> Self {
         let entry = view
             .journal
             .unwrap_or_else(|| model.shared.journal.last_entry_number_with_steps());

@@ -13,9 +13,9 @@ pub type PairLoss = Loss<DifferingRows>;
 /// The rows that one of two primaries lacks, or has in another version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DifferingRows {
-    pub rows: u64,
+    pub(crate) rows: u64,
     /// Empty if only `verify` has found them.
-    pub tables: BTreeSet<String>,
+    pub(crate) tables: BTreeSet<String>,
 }
 
 impl Shared {

@@ -25,7 +25,7 @@ impl Doubt {
 
 impl ChangeLoss {
     /// A clause with all that is known.
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let [long, _] = self.brief_forms();
         match self {
             Self::Unknown(doubt) => format!("it is unknown whether anything was lost, because {}", doubt.describe()),
@@ -92,7 +92,7 @@ impl LostWork {
 
 impl PairLoss {
     /// Equal copies may have come from overwriting a row, so this never says that nothing was lost.
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match self {
             Loss::Counting => "the lab is comparing their rows".to_owned(),
             Loss::Unknown(doubt) => doubt.describe(),

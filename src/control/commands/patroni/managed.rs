@@ -45,7 +45,7 @@ pub fn why_patroni_refuses(command: &Command) -> Option<String> {
 }
 
 /// None if it works as in any other lab.
-pub fn under_patroni(command: &Command) -> Option<ManagedCommand> {
+pub(crate) fn under_patroni(command: &Command) -> Option<ManagedCommand> {
     let refused = |why: &str| Some(ManagedCommand::Refused(why.to_owned()));
     match command {
         Command::Node(command) => node_command(command),
@@ -174,13 +174,13 @@ impl ManagedCommand {
     }
 
     /// That line for the shell of a node whose Patroni answers, and its effect.
-    pub fn by_hand(&self, model: Model) -> Option<(ShellLine, String)> {
+    pub(crate) fn by_hand(&self, model: Model) -> Option<(ShellLine, String)> {
         let (script, effect) = self.patronictl_line()?;
         Some((ShellLine::new(require_api(model).ok()?, script), effect))
     }
 
     /// How to do it on servers of one's own, unless [`Self::by_hand`] says so.
-    pub fn example(&self) -> Option<String> {
+    pub(crate) fn example(&self) -> Option<String> {
         let Self::Power(action, node) = self else { return None };
         let how = match action {
             PowerAction::Kill => "turn the machine off",

@@ -44,7 +44,7 @@ impl<'a> Diagnoser<'a> {
 
     /// The primary that a rejoining server will follow: the lab's primary. If that is down and exactly one other primary
     /// runs, the other one.
-    pub fn primary_to_follow(self) -> Option<&'a Node> {
+    pub(crate) fn primary_to_follow(self) -> Option<&'a Node> {
         let primary = self.group.primary_node();
         let is_down = |node: &Node| node.is_down() && self.pending_start_of(&node.name).is_none();
         let mut others = self.group.rival_primaries();
@@ -101,7 +101,7 @@ impl<'a> Diagnoser<'a> {
     }
 
     /// Whether a command that replaces or removes this node's data would dump it, or may.
-    pub fn would_dump(self, name: &NodeName) -> bool {
+    pub(crate) fn would_dump(self, name: &NodeName) -> bool {
         match self.saving_of(name) {
             Saving::No => false,
             Saving::Yes => true,
@@ -143,7 +143,7 @@ impl<'a> Diagnoser<'a> {
 }
 
 /// Makes an action that discards a node's data save the user's rows first, if there may be any.
-pub fn after_dump_of(model: &mut ModelMut, name: &NodeName, action: Action) -> Action {
+pub(crate) fn after_dump_of(model: &mut ModelMut, name: &NodeName, action: Action) -> Action {
     let view = model.view();
     let is_live = view
         .node(name)

@@ -42,7 +42,7 @@ impl<'a> Diagnoser<'a> {
     }
 
     /// What replacing a node's data discards, and where the lab saves that. None if it discards nothing.
-    pub fn warn_of_discard(self, name: &NodeName) -> Option<String> {
+    pub(crate) fn warn_of_discard(self, name: &NodeName) -> Option<String> {
         let discard = self.describe_discard(&self.discard_of_rejoin(name)?, name);
         let warning = format!("That discards {discard}.");
         if self.would_dump(name) {
@@ -52,7 +52,7 @@ impl<'a> Diagnoser<'a> {
     }
 
     /// Where a command is going to save the user's rows, and how to read them there.
-    pub fn announce_dump(self, name: &NodeName) -> String {
+    pub(crate) fn announce_dump(self, name: &NodeName) -> String {
         let Some(file) = self.shared.next_dump_file(name) else {
             return "The lab has no directory to save your rows in.".to_owned();
         };
@@ -69,7 +69,7 @@ impl<'a> Diagnoser<'a> {
     }
 
     /// Suggests a rejoin, as the end of a sentence. `effect` says what it achieves, as in "fixes it".
-    pub fn suggest_rejoin(self, name: &'a NodeName, effect: &str) -> String {
+    pub(crate) fn suggest_rejoin(self, name: &'a NodeName, effect: &str) -> String {
         let Some(discard) = self.discard_of_rejoin(name) else {
             return format!("`rejoin {name}` {effect}");
         };
@@ -92,7 +92,7 @@ impl<'a> Diagnoser<'a> {
 
     /// What a failover would leave behind: on a primary that is accepting writes, or else on the server that has the
     /// user's rows.
-    pub fn warn_of_failover_from(self, primary: &Node) -> String {
+    pub(crate) fn warn_of_failover_from(self, primary: &Node) -> String {
         if let Some(holder) = self.holder_of_users_rows()
             && !primary.accepts_writes()
         {

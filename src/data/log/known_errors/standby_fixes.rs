@@ -58,13 +58,13 @@ pub const DROP_UNUSED_SLOTS: Line = run(
 );
 
 /// The lab's replication role has its password in `~/.pgpass`. Slot synchronization needs a `dbname`.
-pub const REPOINT: &[Line] = &[run(
+pub(crate) const REPOINT: &[Line] = &[run(
     Own,
     "stream from {source}",
     r#"psql -c "ALTER SYSTEM SET primary_conninfo = 'host=${SOURCE}_HOST port=${SOURCE}_PORT user=replab_repl dbname=postgres application_name={application}'" -c "SELECT pg_reload_conf()""#,
 )];
 
-pub const USE_OWN_SLOT: &[Line] = &[DROP_LOST_SLOT, CREATE_SLOT, SET_SLOT, server(Own, Reload)];
+pub(crate) const USE_OWN_SLOT: &[Line] = &[DROP_LOST_SLOT, CREATE_SLOT, SET_SLOT, server(Own, Reload)];
 
 pub const REPOINT_WITH_SLOT: &[Line] = &[DROP_LOST_SLOT, CREATE_SLOT, SET_SLOT, REPOINT[0]];
 
@@ -85,7 +85,7 @@ pub const REBUILD: &[Line] = &[
 ];
 
 /// Like [`REBUILD`], but the settings of another cluster wouldn't suit a standby of this one.
-pub const REPLACE_CLUSTER: &[Line] = &[
+pub(crate) const REPLACE_CLUSTER: &[Line] = &[
     DROP_LOST_SLOT,
     CREATE_SLOT,
     STOP,

@@ -69,6 +69,6 @@ pub const fn show(shell: Shell, script: &'static str) -> Line {
     run(shell, "", script)
 }
 
-pub const fn server(shell: Shell, action: ServerAction) -> Line {
+pub(crate) const fn server(shell: Shell, action: ServerAction) -> Line {
     (shell, Action::Server(action))
 }

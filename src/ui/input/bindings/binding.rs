@@ -56,7 +56,7 @@ impl KeyCategory {
         }
     }
 
-    pub fn title(self) -> &'static str {
+    pub(crate) fn title(self) -> &'static str {
         match self {
             Self::Node => "The selected node",
             Self::Rule => "Rule and commits",
@@ -79,7 +79,7 @@ pub struct KeyBinding {
     pub help: &'static str,
     pub group: KeyCategory,
     /// Its position in the hint line, from the left; 0: not there.
-    pub hint: u8,
+    hint: u8,
     continues_lesson: bool,
     /// The verbs of the commands that can be chosen in its window.
     pub offers: &'static [&'static str],
@@ -114,12 +114,12 @@ impl KeyBinding {
     }
 
     /// Whether it is the key that continues a lesson.
-    pub fn continues_lesson(&self) -> bool {
+    pub(crate) fn continues_lesson(&self) -> bool {
         self.continues_lesson
     }
 
     /// All its keys, each as `format_key` writes it.
-    pub fn format_keys(&self, format_key: impl Fn(&Key) -> String) -> String {
+    pub(crate) fn format_keys(&self, format_key: impl Fn(&Key) -> String) -> String {
         match self.keys {
             [first, .., last] if self.keys.len() > KEYS_LISTED => {
                 format!("{} … {}", format_key(first), format_key(last))
@@ -129,7 +129,7 @@ impl KeyBinding {
     }
 
     /// Why the key is unavailable now; None if it is available.
-    pub fn unavailable_reason(&self, model: LabModel, view: &View) -> Option<String> {
+    pub(crate) fn unavailable_reason(&self, model: LabModel, view: &View) -> Option<String> {
         let can_toggle_guidance =
             model.lesson().is_some_and(|lesson| lesson.is_suspended) || view.suggestions.is_some();
         match self.handler {
@@ -170,7 +170,7 @@ impl KeyBinding {
 
     /// Its position in a lesson's key line now: what helps at this moment comes first, and what would make it worse isn't
     /// offered.
-    pub fn hint_position(&self, model: LabModel, view: &View) -> u8 {
+    pub(crate) fn hint_position(&self, model: LabModel, view: &View) -> u8 {
         const FIRST: u8 = 2;
         let has = |key: char| self.keys.contains(&Key::Char(key));
 
@@ -192,7 +192,7 @@ impl KeyBinding {
     }
 
     /// Its label; a key that toggles or cycles is named after what it would do now.
-    pub fn label(&self, model: LabModel, view: &View) -> Cow<'static, str> {
+    pub(crate) fn label(&self, model: LabModel, view: &View) -> Cow<'static, str> {
         let KeyHandler::Action(make) = self.handler else {
             return self.label.into();
         };

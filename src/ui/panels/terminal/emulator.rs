@@ -9,7 +9,7 @@ const SCROLLBACK_LINES: usize = 2_000;
 
 /// The server process that psql's last prompt has named (`runtime/psqlrc`).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Backend {
+pub(crate) struct Backend {
     pub node: NodeName,
     /// None once psql has noticed that its connection is gone.
     pub pid: Option<i32>,
@@ -76,7 +76,7 @@ impl Emulator {
         self.parser.screen()
     }
 
-    pub fn backend(&self) -> Option<&Backend> {
+    pub(crate) fn backend(&self) -> Option<&Backend> {
         self.parser.callbacks().backend.as_ref()
     }
 

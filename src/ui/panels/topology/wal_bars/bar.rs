@@ -73,7 +73,7 @@ impl WalScale {
         self.exact_columns(position, width).max(width.div_ceil(8))
     }
 
-    pub(super) fn is_off_scale(&self, position: u64, width: u16) -> bool {
+    fn is_off_scale(&self, position: u64, width: u16) -> bool {
         self.exact_columns(position, width) < self.columns(position, width)
     }
 
@@ -96,7 +96,7 @@ pub(super) struct BarShape {
     /// The WAL that the primary lacks.
     pub overhang: u16,
     /// Whether `replayed` stands for an earlier position.
-    pub is_off_scale: bool,
+    is_off_scale: bool,
 }
 
 /// What must be visible, however little WAL it is.
