@@ -265,7 +265,7 @@ impl<'a> ProgressPrinter<'a> {
     ) -> Result<()> {
         let mut printed = Ok(());
         let print_and_check = |lab: &Lab| {
-            printed = self.print_new_progress(&lab);
+            printed = self.print_new_progress(lab);
             printed.is_err() || is_over(lab)
         };
         session.run_until(limit, print_and_check).await;

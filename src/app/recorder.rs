@@ -196,7 +196,7 @@ impl Recorder {
         }
 
         if self.chunk.is_empty() {
-            self.index.update_marks(&before);
+            self.index.update_marks(before);
             self.index.start_chunk(before);
         }
 

@@ -97,10 +97,12 @@ impl JournalEntry {
         }
     }
 
+    #[must_use]
     pub fn by(self, actor: Actor) -> Self {
         Self { actor, ..self }
     }
 
+    #[must_use]
     pub fn with_steps(self, steps: Vec<ExactStep>) -> Self {
         Self { steps, ..self }
     }

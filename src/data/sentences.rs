@@ -30,6 +30,7 @@ impl Sentences {
     }
 
     /// Appends further sentences, after a space. A journal message may lack its full stop, and then gets one.
+    #[must_use]
     pub fn then(mut self, next: impl Into<Self>) -> Self {
         let next = next.into();
         if !self.text.is_empty() && !next.text.is_empty() {

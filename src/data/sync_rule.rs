@@ -73,6 +73,7 @@ impl SyncRule {
     }
 
     /// A rule of the same kind that waits for `required` of these names. It is `Off` if that number is 0.
+    #[must_use]
     pub fn with_list(&self, required: u32, names: Vec<String>) -> Self {
         match self {
             Self::First(..) if required > 0 => Self::First(required, names),

@@ -46,6 +46,7 @@ pub use withheld::WithheldGrade;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Grades {
     /// The version of the JSON form.
+    #[expect(clippy::struct_field_names, reason = "it is the name in the JSON form")]
     replab_grades: u32,
     /// Which of a student's hand-ins for one lesson counts.
     attempt: AttemptRule,

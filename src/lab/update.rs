@@ -194,7 +194,7 @@ fn pass_to_lesson(lab: &mut Lab, msg: Msg) -> Vec<Effect> {
         Msg::Resume(bookmark) => playing::resume_at_bookmark(lesson, cluster, &bookmark),
         Msg::Queried(run, answer) if !lesson.is_suspended => playing::on_goal_answer(lesson, now, run, answer),
         Msg::WatchRead(asked_at, read) if !lesson.is_suspended => {
-            playing::on_watch_read(lesson, cluster, asked_at, &read)
+            playing::on_watch_read(lesson, cluster, asked_at, &read);
         }
         Msg::ShellOpened => playing::on_shell_opened(lesson),
         Msg::ShellTyping => playing::on_shell_typing(lesson, now),

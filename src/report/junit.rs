@@ -42,7 +42,7 @@ pub(super) fn render_xml(report: &Report, lab: &Lab) -> String {
     };
     let mut page = start_suite(
         suite,
-        &test_cases(report, &lab),
+        &test_cases(report, lab),
         lab.shared.now.0 as f64 / 1e6,
         &suite_properties(report),
     );

@@ -47,7 +47,7 @@ pub fn check_value(name: &str, value: &str, when: SettingContext) -> Result<(), 
             error("needs a restart to change; set it in [settings], for the whole lesson")
         }
         (.., "bool") if !is_bool(value) => error(&format!("must be on or off, not `{value:.30}`")),
-        (.., "integer" | "real") => match check_number(&setting, value.trim()) {
+        (.., "integer" | "real") => match check_number(setting, value.trim()) {
             Ok(()) => Ok(()),
             Err(expected) => error(&format!("must be {expected}, not `{value:.30}`")),
         },

@@ -71,7 +71,7 @@ enum Help {
 /// Each turn and task of the stage, with its help and the real commands that it takes.
 fn work_of_the_stage() -> Vec<(Help, String)> {
     let lab = crate::support::models::live(2, "");
-    let real_commands = |command: &Command| match by_hand(&command, lab.first_group().state()) {
+    let real_commands = |command: &Command| match by_hand(command, lab.first_group().state()) {
         Some(by_hand) => format!("{:?}", by_hand.lines),
         None => command.to_string(),
     };

@@ -71,7 +71,7 @@ pub fn is_in_effect(command: &Command, cluster: &Cluster, since: Stamp, last_com
     };
 
     match command {
-        Command::Patroni(command) => patroni::is_in_effect(&command, model),
+        Command::Patroni(command) => patroni::is_in_effect(command, model),
         Command::Handover(HandoverCommand::Switchover(name)) if model.patroni.is_some() => {
             Some(model.primary.as_ref() == Some(name))
         }

@@ -239,7 +239,7 @@ fn link(command: &LinkCommand, model: Model) -> Option<String> {
 }
 
 fn shared_rows(command: &SharedRowsCommand) -> Option<String> {
-    let table = table_name(&command);
+    let table = table_name(command);
     Some(match command {
         SharedRowsCommand::Diff { sides: [a, b], .. } => {
             let table = if table.contains([' ', ',']) { "..." } else { table };

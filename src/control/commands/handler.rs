@@ -101,7 +101,7 @@ impl<'a> Deref for Handler<'a> {
 
 /// The handler of the command's family, unless the command works differently under this group's Patroni.
 pub fn handler_of<'a>(group: &Group, command: &'a Command) -> Handler<'a> {
-    match managed(&group, command) {
+    match managed(group, command) {
         Some(managed) => Handler::Managed(managed),
         None => Handler::Family(family_of(command)),
     }
@@ -110,7 +110,7 @@ pub fn handler_of<'a>(group: &Group, command: &'a Command) -> Handler<'a> {
 /// The command as it works under this group's Patroni; None if there is none, or if that makes no difference.
 pub(crate) fn managed(group: &Group, command: &Command) -> Option<ManagedCommand> {
     group.patroni.as_ref()?;
-    under_patroni(&command)
+    under_patroni(command)
 }
 
 /// A command that names its group has the handler of the command inside.

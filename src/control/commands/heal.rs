@@ -162,7 +162,7 @@ fn report_orphaned_standbys(model: &mut ModelMut) {
             && model.view().pending_start_of(name).is_none()
             && model
                 .node(name)
-                .is_some_and(|n| n.is_down() && !restarts_as_standby(&model, name))
+                .is_some_and(|n| n.is_down() && !restarts_as_standby(model, name))
     };
     let is_rejoining = |name: &NodeName| model.view().pending_start_of(name).is_some();
 

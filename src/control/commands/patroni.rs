@@ -78,7 +78,7 @@ fn named_services(command: &PatroniCommand, patroni: &Patroni) -> Option<(Servic
 
 /// The work on those of its services to which its action applies. Fails if there is none.
 fn service_action(command: &PatroniCommand, patroni: &Patroni) -> Result<PatroniAction, String> {
-    let (action, named) = named_services(&command, patroni).ok_or("it names no service")?;
+    let (action, named) = named_services(command, patroni).ok_or("it names no service")?;
     let applies = |service: &Service| patroni.state_of(service).is_some_and(|state| action.applies_to(state));
     let (services, others): (Vec<Service>, Vec<Service>) = named.into_iter().partition(applies);
     match others.first() {
@@ -107,10 +107,8 @@ fn action_of(command: &PatroniCommand, model: Model) -> Result<Action, String> {
             validate_postgres(model, *action, node)?;
             return Ok(Action::Power(action.power(), node.clone()));
         }
-        PatroniCommand::Patroni(_, node) => {
-            require_node(model, node).and_then(|_| service_action(&command, patroni))?
-        }
-        PatroniCommand::Etcd(..) => service_action(&command, patroni)?,
+        PatroniCommand::Patroni(_, node) => require_node(model, node).and_then(|_| service_action(command, patroni))?,
+        PatroniCommand::Etcd(..) => service_action(command, patroni)?,
         PatroniCommand::Set(setting, value) => configure(setting.word(), value)?,
         PatroniCommand::Pause if is_paused => return Err("the cluster is already paused".to_owned()),
         PatroniCommand::Resume if !is_paused => return Err("the cluster is not paused".to_owned()),
@@ -165,7 +163,7 @@ pub(super) fn example(command: &PatroniCommand) -> Option<String> {
 /// Whether the cluster is in the state that it leads to; None if that can't be seen.
 pub(super) fn is_in_effect(command: &PatroniCommand, model: Model) -> Option<bool> {
     let patroni = model.patroni.as_ref()?;
-    if let Some((action, services)) = named_services(&command, patroni) {
+    if let Some((action, services)) = named_services(command, patroni) {
         let has_outcome = |service| patroni.state_of(service) == Some(action.outcome());
         return Some(services.iter().all(has_outcome));
     }

@@ -54,7 +54,7 @@ pub fn describe_as_repair(command: &Command, model: Model) -> String {
             format!("compare the rows of {a} and {b}")
         }
         Command::SharedRows(command @ SharedRowsCommand::Resolve { keep, .. }) => {
-            let replaced = replaced_group(&command).unwrap_or(keep);
+            let replaced = replaced_group(command).unwrap_or(keep);
             format!("overwrite {replaced}'s differing rows with {keep}'s, after saving yours")
         }
         Command::Shell(_) => "move the other primary's files out of the archive".to_owned(),

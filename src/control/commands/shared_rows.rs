@@ -33,7 +33,7 @@ fn tables_covered_by<'a>(command: &'a SharedRowsCommand, result: &DiffResult) ->
         | SharedRowsCommand::Diff { .. }
         | SharedRowsCommand::Resolve { .. }
         | SharedRowsCommand::Rehearse(_)
-        | SharedRowsCommand::Contend(_) => named_tables(&command),
+        | SharedRowsCommand::Contend(_) => named_tables(command),
     }
 }
 
@@ -53,7 +53,7 @@ pub(crate) fn table_name(command: &SharedRowsCommand) -> &str {
         | SharedRowsCommand::Diff { .. }
         | SharedRowsCommand::Resolve { .. }
         | SharedRowsCommand::Rehearse(_)
-        | SharedRowsCommand::Contend(_) => describe_selection(named_tables(&command)),
+        | SharedRowsCommand::Contend(_) => describe_selection(named_tables(command)),
     }
 }
 
@@ -215,7 +215,7 @@ fn with_other_groups(command: &SharedRowsCommand, model: Model, action: Action) 
     Action::ThenCompareOthers {
         action: Box::new(action),
         pairs,
-        tables: named_tables(&command)
+        tables: named_tables(command)
             .filter(|tables| *tables != ITEMS)
             .map(str::to_owned),
         can_compare: !subscriptions.any(is_out_of_reach),
@@ -247,7 +247,7 @@ fn describe_sides(command: &SharedRowsCommand, model: Model, ended: &Completed<'
             } else {
                 Tone::Warn
             };
-            let tables = describe_selection(tables_covered_by(&command, copies));
+            let tables = describe_selection(tables_covered_by(command, copies));
             let text = format!("in {tables}, {}", copies.describe([a, b]));
             if copies.has_converged() && model.shared.row_gaps.iter().any(|gap| gap.is_between([a, b])) {
                 return (

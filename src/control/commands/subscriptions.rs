@@ -229,7 +229,7 @@ fn validate_join(command: &SubscriptionCommand, model: Model) -> ValidationResul
         ));
     }
 
-    for subscription in subscriptions_to_change(&command, model)? {
+    for subscription in subscriptions_to_change(command, model)? {
         let from = &subscription.publisher;
         let to = &subscription.subscriber;
         if model.is_link_cut(from, to) {

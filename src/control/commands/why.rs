@@ -15,14 +15,14 @@ use crate::diagnosis::status::NodeStatus;
 /// The nodes that it asks about: the one that it names, else all of the group.
 pub fn statuses(asked: &WhyCommand, model: Model) -> Vec<NodeStatus> {
     let nodes = model.group.nodes.iter();
-    let asked = nodes.filter(|node| is_about(&asked, node));
+    let asked = nodes.filter(|node| is_about(asked, node));
     asked.map(|node| Diagnoser(model).status_of(node)).collect()
 }
 
 /// The findings that it asks about. Problems come first, and of those the ones that the lab can repair.
 pub fn diagnoses(asked: &WhyCommand, model: Model) -> Vec<(Level, Diagnosis)> {
     let mut findings = Diagnoser(model).findings_by_urgency();
-    findings.retain(|finding| is_about(&asked, finding.node));
+    findings.retain(|finding| is_about(asked, finding.node));
 
     let in_words = findings
         .iter()

@@ -53,7 +53,7 @@ impl Step {
 
     /// The real commands with the same effect as a lab command.
     pub(super) fn all_for(command: &Command, model: Diagnoser) -> Vec<Self> {
-        let Some(by_hand) = by_hand(&command, *model) else {
+        let Some(by_hand) = by_hand(command, *model) else {
             return Vec::new();
         };
         let purpose = format!("so that {}", by_hand.effect);

@@ -30,7 +30,7 @@ pub(super) fn follow_remaining_decisions(lab: &mut Lab) {
             | Decision::LessonStopped
             | Decision::Jumped { .. }
             | Decision::SolutionShown { .. } => {
-                playing::follow_lesson_decision(lab.lesson.as_mut(), &mut lab.cluster, &decision)
+                playing::follow_lesson_decision(lab.lesson.as_mut(), &mut lab.cluster, &decision);
             }
             Decision::Command(..)
             | Decision::Failover { .. }

@@ -84,7 +84,7 @@ impl LessonRunner<'_> {
         if !self.current_step().has_target_state() {
             let wanted = script.expected_command()?;
             return is_in_effect(
-                &wanted,
+                wanted,
                 self.cluster,
                 self.step_started_at(),
                 script.interfering_command.as_deref(),

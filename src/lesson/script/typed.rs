@@ -26,8 +26,8 @@ impl Script {
     /// The lab command of the learner's turn as real commands, if typing them completes the turn.
     pub fn turn_by_hand(&self, model: Model) -> Option<ByHand> {
         let command = self.expected_command()?;
-        let is_recognised = has_observable_effect(&command) || self.current_step()?.has_target_state();
-        if is_recognised { by_hand(&command, model) } else { None }
+        let is_recognised = has_observable_effect(command) || self.current_step()?.has_target_state();
+        if is_recognised { by_hand(command, model) } else { None }
     }
 
     /// Whether the turn is a DBA's work, so that the screen asks for its real commands, and not for the lab's key.

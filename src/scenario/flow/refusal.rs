@@ -27,7 +27,7 @@ struct Guess<'a> {
 pub(super) fn reason_if_certainly_refused(run: &DryRun, command: &Command) -> Option<String> {
     // Patroni stops, starts and promotes servers at any time.
     if run.is_under_patroni() {
-        return why_patroni_refuses(&command);
+        return why_patroni_refuses(command);
     }
     let command = &run.resolve_primary(command)?;
 

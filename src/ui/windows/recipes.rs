@@ -54,10 +54,10 @@ pub(crate) fn example_for_turn(script: &Script, model: LabModel) -> Option<Strin
     }
 
     let last_shell_line = || {
-        let line = by_hand(&wanted, model.state())?.lines.pop()?;
+        let line = by_hand(wanted, model.state())?.lines.pop()?;
         Some(format!("on {}: `{}`", line.node, line.script))
     };
-    let example = example(&wanted, model.state()).or_else(last_shell_line)?;
+    let example = example(wanted, model.state()).or_else(last_shell_line)?;
     Some(format!(
         "# Without replab\n\nInstead of `{wanted}`, you could do this {example}"
     ))

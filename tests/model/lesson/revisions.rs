@@ -148,7 +148,7 @@ fn homework_ignores_a_revision() {
         script.hand_in = Some(HandIn {
             name: "Ada".into(),
             fingerprint: String::new(),
-        })
+        });
     });
     lab.save(&[NEW]);
     assert_eq!(lab.script().steps.len(), ORIGINAL.len());

@@ -125,7 +125,7 @@ fn drill_waits_for_its_fault_to_show() {
             seed: 1,
             variants: vec!["frozen".to_owned()],
             shown_order: Vec::new(),
-        })
+        });
     });
     lab.wait(2_000);
     assert_eq!(lab.script().at, 1);

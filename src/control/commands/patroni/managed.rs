@@ -37,7 +37,7 @@ pub enum ManagedCommand {
 
 /// Why a lab under Patroni refuses it, whatever state that is in.
 pub fn why_patroni_refuses(command: &Command) -> Option<String> {
-    if let ManagedCommand::Refused(why) = under_patroni(&command)? {
+    if let ManagedCommand::Refused(why) = under_patroni(command)? {
         Some(why)
     } else {
         None
@@ -59,7 +59,7 @@ pub(crate) fn under_patroni(command: &Command) -> Option<ManagedCommand> {
         | Command::Region(_)
         | Command::Compare(_)
         | Command::Exam(_) => refused("a lab under Patroni can't do that; `replab up` starts one that can"),
-        Command::Aimed(aimed) => under_patroni(&aimed.command()),
+        Command::Aimed(aimed) => under_patroni(aimed.command()),
         Command::Rule(_)
         | Command::Workload(_)
         | Command::Link(_)

@@ -50,8 +50,8 @@ fn last_text(lab: &Lab, view: &View) -> Option<String> {
 }
 
 fn typed_instead_of(command: &Command, model: LabModel) -> Option<String> {
-    let Some(by_hand) = by_hand(&command, model.state()) else {
-        return Some(format!("-- {}", example(&command, model.state())?.replace('`', "")));
+    let Some(by_hand) = by_hand(command, model.state()) else {
+        return Some(format!("-- {}", example(command, model.state())?.replace('`', "")));
     };
 
     let node = &by_hand.lines.first()?.node;

@@ -179,7 +179,7 @@ fn row<'a>(tree: &'a NodeTree, branch: usize, areas: RowAreas) -> Row<'a> {
 
 fn is_highlighted(node: &Node, model: LabModel) -> bool {
     let mut highlights = model.script().into_iter().flat_map(Script::highlights);
-    highlights.any(|target| matches!(target, HighlightTarget::Node(name) if *model.resolve_name(&name) == node.name))
+    highlights.any(|target| matches!(target, HighlightTarget::Node(name) if *model.resolve_name(name) == node.name))
 }
 
 /// Whether a server is streaming over a link without faults, and replaying.

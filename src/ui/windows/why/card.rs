@@ -46,7 +46,7 @@ pub(super) fn lines(
 ) -> Vec<Line<'static>> {
     let mut keys: Vec<(Key, String)> = repairs(finding)
         .into_iter()
-        .map(|(key, command)| (key, describe_as_repair(&command, model.state())))
+        .map(|(key, command)| (key, describe_as_repair(command, model.state())))
         .collect();
     let details = match (&finding.other_repair, finding.fix.is_empty()) {
         (Some(other), _) => format!("show the commands, or keep {}", other.keeps),
