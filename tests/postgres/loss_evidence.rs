@@ -6,6 +6,7 @@ use replab_cluster::incident::diagram::BracketKind;
 use replab_cluster::nodes::watch::comparison::Comparison;
 use replab_cluster::symptom::Symptom;
 use replab_cluster::work::loss_status::{ChangeLoss, Doubt, Loss, LossState};
+use replab_control::diagnosis::findings::{Cause, Finding, SubscriptionCause};
 use replab_control::diagnosis::situation::Situation;
 use replab_data::POSTGRES;
 use replab_data::failover::transactions::TransactionCount;
@@ -442,6 +443,34 @@ async fn a_table_that_is_not_replicated_is_pointed_out() {
     harness.until_true("its end", |model| !has_warning(model)).await;
     harness.command("sql a CREATE DATABASE shop").await;
     harness.until_true("the warning about a database", has_warning).await;
+    harness.close().await;
+}
+
+#[lab_test(extended, multi_thread)]
+async fn a_publication_of_inserts_is_told_from_one_that_sends_nothing() {
+    let Some(mut harness) = two_primaries().await else {
+        return;
+    };
+    harness
+        .command("sql a ALTER PUBLICATION replab SET (publish = 'insert')")
+        .await;
+    let is_left_out = |finding: Finding| finding.cause == Cause::Subscription(SubscriptionCause::HeartbeatLeftOut);
+    let has_finding = |lab: &Lab| lab.group_at(1).findings().into_iter().any(is_left_out);
+    harness
+        .until_lab("the finding", |lab| has_finding(lab).then_some(()))
+        .await;
+
+    harness.psql("a", "INSERT INTO pets VALUES (8, 'second')").await;
+    harness
+        .until_psql("b", "SELECT name FROM pets WHERE id = 8", "second")
+        .await;
+
+    harness
+        .command("sql a ALTER PUBLICATION replab SET (publish = 'insert, update, delete, truncate')")
+        .await;
+    harness
+        .until_lab("its end", |lab| (!has_finding(lab)).then_some(()))
+        .await;
     harness.close().await;
 }
 

@@ -110,6 +110,16 @@ pub enum ShutdownCause {
     Archiver,
 }
 
+impl Cause<'_> {
+    /// Whether it keeps the lab's heartbeat from a subscriber, although other changes may arrive.
+    fn lets_some_changes_arrive(&self) -> bool {
+        matches!(
+            self,
+            Self::Subscription(SubscriptionCause::HeartbeatLeftOut | SubscriptionCause::NotPublished(_))
+        )
+    }
+}
+
 /// Why rows don't arrive, if no log and no wait says so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubscriptionCause<'a> {
@@ -123,6 +133,8 @@ pub enum SubscriptionCause<'a> {
     /// These tables of the subscription have left its publications.
     NotPublished(&'a Tables),
     PublicationEmpty,
+    /// Its worker keeps up with the publisher's WAL, and yet the lab's heartbeat doesn't arrive.
+    HeartbeatLeftOut,
     /// Why the lab can't read its catalogs.
     Unreadable(&'a str),
 }
@@ -221,7 +233,13 @@ impl<'a> Finding<'a> {
             (Symptom::NoAnswer, _) if matches!(self.cause, Cause::ClientError(why) if is_lasting_refusal(why)) => {
                 "{node} refuses the lab's connections"
             }
-            (Symptom::NotConnected, Subject::Subscription(_)) => "{subject} on {node} is receiving nothing",
+            (Symptom::NotConnected, Subject::Subscription(_)) => {
+                if self.cause.lets_some_changes_arrive() {
+                    "{subject} on {node} isn't receiving all changes"
+                } else {
+                    "{subject} on {node} is receiving nothing"
+                }
+            }
             (Symptom::NotConnected, Subject::MissingSubscription(_)) => "{node} is receiving nothing from {peer}",
             (Symptom::CannotApply, _) if self.peer.is_none() => "{node} can't apply a change",
             (Symptom::Behind, Subject::Subscription(_)) => "{subject} on {node} is behind",

@@ -2,10 +2,12 @@
 
 use insta::assert_snapshot;
 use replab_cluster::journal::EntryKind;
-use replab_data::nodes::sample::Sample;
+use replab_data::nodes::sample::{NodeObservation, Observation, Sample};
 use replab_data::outcome::OpOutput;
+use replab_lab::messages::Msg;
 
 use super::{row, two_primaries};
+use crate::screens::{picture, view};
 use crate::support::journal::{HasJournal as _, result_of};
 use crate::support::simulated::{Lab, journals, name, primary_with_rule};
 
@@ -102,6 +104,27 @@ fn a_fenced_primary_leaves_only_those_that_run() {
 }
 
 /// Both are primaries still, and one of them accepts no writes.
+#[test]
+fn a_second_primary_that_refuses_connections_is_not_said_to_accept_writes() {
+    let state_line = |lab: &Lab| {
+        picture(&lab.model, &view(), (120, 30))
+            .lines()
+            .nth(1)
+            .unwrap()
+            .to_owned()
+    };
+    let mut lab = two_primaries();
+    assert!(state_line(&lab).contains("accept writes"), "{}", state_line(&lab));
+
+    let refusal = NodeObservation::Unreachable("the database system is shutting down".to_owned().into());
+    lab.msg(Msg::Observed(Observation::Node(name("s1"), refusal)));
+    let line = state_line(&lab);
+    assert!(
+        line.contains("SPLIT BRAIN") && !line.contains("accept writes"),
+        "{line}"
+    );
+}
+
 #[test]
 fn stopped_or_frozen_primary_is_not_split_brain() {
     for action in ["kill s1", "freeze s1"] {

@@ -54,6 +54,11 @@ impl<'a> Readings<'a> {
             .is_some_and(|previous| previous.received == self.last.received)
     }
 
+    /// Whether the publisher has written WAL between the inspections, and the worker has followed it.
+    fn keeps_up(self) -> bool {
+        self.overdue_bytes() == Some(0) && !self.has_received_nothing()
+    }
+
     fn has_copied_nothing(self) -> bool {
         let position = |reading: &SubscriptionProgress| (reading.uncopied.count, reading.copied_bytes);
         !self.last.uncopied.is_empty() && self.previous.map(position) == Some(position(self.last))
@@ -238,7 +243,9 @@ impl<'a> Diagnoser<'a> {
         }
 
         let readings = Readings::of(node, row)?;
-        readings.lasting_wait().or_else(|| missing_tables(readings))
+        let left_out = Cause::Subscription(SubscriptionCause::HeartbeatLeftOut);
+        let cause = readings.lasting_wait().or_else(|| missing_tables(readings));
+        cause.or((planned.is_some() && readings.keeps_up()).then_some(left_out))
     }
 
     pub(in crate::diagnosis) fn explain_subscription(self, finding: &Finding, cause: SubscriptionCause) -> Analysis {
@@ -314,6 +321,16 @@ impl<'a> Diagnoser<'a> {
                 );
                 with_tables(explained(CauseName::PublicationEmpty, text))
             }
+            SubscriptionCause::HeartbeatLeftOut => {
+                let text = format!(
+                    "Its worker is keeping up with {publisher}'s WAL, but the lab's heartbeat, which is an UPDATE, isn't \
+                     arriving. The publication may leave out updates, or some rows."
+                );
+                Analysis {
+                    inspect: commands(Shell::Upstream, SHOW_PUBLICATIONS),
+                    ..explained(CauseName::Unknown, text)
+                }
+            }
             SubscriptionCause::Unreadable(why) => {
                 let text = "Its worker is running, but the lab can't read the catalogs at both ends. So it wouldn't \
                             notice a missing table, or a worker that is stuck. Write a row on the publisher, and see \
@@ -369,6 +386,7 @@ pub(in crate::diagnosis) fn explain_unknown_cause(symptom: Symptom) -> Analysis 
     explained(CauseName::Unknown, text)
 }
 
+const SHOW_PUBLICATIONS: &str = r"psql -d {source_database} -c '\dRp+'";
 const SHOW_PUBLISHED: &str =
     r#"psql -d {source_database} -c "SELECT pubname, schemaname, tablename FROM pg_publication_tables""#;
 const SHOW_TABLES: &str = r#"psql -d {database} -c "SELECT srrelid::regclass, srsubstate FROM pg_subscription_rel""#;
