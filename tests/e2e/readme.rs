@@ -61,6 +61,8 @@ fn readme_commands_run_verbatim() {
 
     for line in blocks("README.md")[1].lines() {
         println!("{line}");
+        // `cargo run` starts the same program, but a test's user may not be allowed to build it.
+        let line = &format!("replab {}", line.strip_prefix("cargo run -- ").unwrap());
         let words = ["bash", "-c", line].map(str::to_owned).into();
         let mut terminal = Terminal::start_program(&env, &[("PATH", &path)], words, (120, 40));
         match command(line).split(' ').nth(1) {
