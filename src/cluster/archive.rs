@@ -1,8 +1,7 @@
 //! The WAL archive, as samples show it.
 //!
-//! `listing` has the contents of the lab's store, `segment` the names of WAL files, `archiver` what each server does
-//! with the archive, `restorable` how far a restore gets, and `follow` keeps them up to date. A lab of several groups has no
-//! archive.
+//! `archiver` has what each server does with the archive, `restorable` how far a restore gets, and `follow` keeps them up
+//! to date. A lab of several groups has no archive.
 
 use replab_data::archive::listing::StoreListing;
 use replab_data::archive::{ArchiveMode, CommandKind};

@@ -1,4 +1,4 @@
-//! Links between servers and clients, their faults and timeouts, and the distances between regions.
+//! What follows from the faults of links: timeouts, and which links the lab can't fault.
 
 mod direct;
 pub mod timeouts;

@@ -1,4 +1,4 @@
-//! Servers: the desired topology, samples of their state, and what is derived from them.
+//! Servers: their last samples, and what is derived from them.
 
 pub mod data_directory;
 pub mod disk;

@@ -3,8 +3,8 @@
 //! A restored copy is a node of its group, but no member of the cluster: neither a standby nor a primary, whatever its
 //! samples say.
 //!
-//! `target` has the syntax of targets, `branches` knows which backups and targets a history has, `plan` chooses the
-//! backup, `copies` recognises restored copies and counts their writes, and `messages` has the journal's sentences.
+//! `branches` knows which backups and targets a history has, `plan` chooses the backup, `copies` recognises restored copies
+//! and counts their writes, and `wording` has the journal's sentences.
 
 use replab_data::archive::segment::Segment;
 use replab_data::nodes::recovery::RecoveryTarget;

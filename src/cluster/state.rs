@@ -1,4 +1,4 @@
-//! The structs that own all state: a `lab` has its `group`s, and what is `shared` between them.
+//! The structs that own all state: a `cluster` has its `group`s, and what is `shared` between them.
 
 pub mod cluster;
 pub mod group;

@@ -1,5 +1,5 @@
 //! The logs of the servers. `events` classifies a line, `logged_errors` keeps the errors of a server's current run, and
-//! `known_errors` has the common ones. `own_logins` tells the lab's logins from those of others.
+//! `known_errors` has the common ones.
 
 pub mod cause_name;
 pub mod events;

@@ -1,4 +1,4 @@
-//! The lab as a lesson shows it: the values of its conditions, and what it hides.
+//! The lab as a lesson shows it: the values of its metrics, copies for earlier texts, and a copy without secrets.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The extra writes that `write` asks for, and what became of them.
+//! Follows the progress of the extra writes that `write` asks for.
 
 use replab_data::work::writer::Burst;
 
