@@ -122,6 +122,24 @@ impl SyncRule {
         let is_sensible = |name: &String| (1..=63).contains(&name.len()) && !name.chars().any(char::is_control);
         self.required_confirmations() <= 1000 && self.names().iter().all(is_sensible)
     }
+
+    /// Whether two rules make commits wait for the same standbys. The order matters only where FIRST has a choice.
+    pub fn is_equivalent(&self, other: &Self) -> bool {
+        let sorted = |rule: &Self| {
+            let mut names: Vec<String> = rule.names().iter().map(|name| name.to_ascii_lowercase()).collect();
+            names.sort();
+            names
+        };
+        let has_choice =
+            |rule: &Self| rule.required_confirmations() < rule.names().len() as u32 || rule.matches_standby("*");
+        let is_any = |rule: &Self| matches!(rule, Self::Any(..));
+        let ignores_order = !has_choice(self) || (is_any(self) && is_any(other));
+
+        self == other
+            || (ignores_order
+                && self.required_confirmations() == other.required_confirmations()
+                && sorted(self) == sorted(other))
+    }
 }
 
 fn quote_name_if_needed(name: &str) -> String {
@@ -163,26 +181,6 @@ impl FromStr for SyncRule {
         Self::from_setting(text)
             .filter(|rule| rule.is_sensible() && !WORDS_FOR_MODES.contains(&word.as_str()))
             .ok_or_else(|| SyncRuleError(text.chars().take(80).collect()))
-    }
-}
-
-impl SyncRule {
-    /// Whether two rules make commits wait for the same standbys. The order matters only where FIRST has a choice.
-    pub fn is_equivalent(&self, other: &Self) -> bool {
-        let sorted = |rule: &Self| {
-            let mut names: Vec<String> = rule.names().iter().map(|name| name.to_ascii_lowercase()).collect();
-            names.sort();
-            names
-        };
-        let has_choice =
-            |rule: &Self| rule.required_confirmations() < rule.names().len() as u32 || rule.matches_standby("*");
-        let is_any = |rule: &Self| matches!(rule, Self::Any(..));
-        let ignores_order = !has_choice(self) || (is_any(self) && is_any(other));
-
-        self == other
-            || (ignores_order
-                && self.required_confirmations() == other.required_confirmations()
-                && sorted(self) == sorted(other))
     }
 }
 

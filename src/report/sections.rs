@@ -11,7 +11,7 @@ use replab_data::text::count_with_noun;
 use replab_data::tone::Tone;
 use replab_data::work::comparison::{ComparisonCase, ComparisonTable};
 use replab_data::work::reads::ReadStats;
-use replab_data::work::write_ids::count;
+use replab_data::work::write_ids::count_ids;
 use replab_data::{NodeName, Stamp};
 use replab_lab::{Lab, LabModel};
 use replab_lesson::script::{Script, Step, StepKind};
@@ -644,7 +644,7 @@ fn rejoins_section(report: &Report) -> ReportSection {
         let discarded = r
             .discarded
             .as_ref()
-            .map_or("could not be counted".to_owned(), |ids| count(ids).to_string());
+            .map_or("could not be counted".to_owned(), |ids| count_ids(ids).to_string());
         ReportRow::plain([
             &r.node,
             &format_seconds(r.at_ms),
@@ -663,7 +663,7 @@ fn split_brain_section(report: &Report) -> ReportSection {
             Tone::Warn,
             [
                 s.node.clone(),
-                count(&s.only).to_string(),
+                count_ids(&s.only).to_string(),
                 s.lost_if_it_loses.to_string(),
             ],
         )

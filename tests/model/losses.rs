@@ -4,7 +4,7 @@ use replab_cluster::failover::primary_change::ChangeKind;
 use replab_cluster::work::loss_status::{ClientLoss, Loss, LostWork};
 use replab_control::diagnosis::situation::Situation;
 use replab_data::nodes::sample::NodeState;
-use replab_data::work::write_ids::{Ack, IdRange, count};
+use replab_data::work::write_ids::{Ack, IdRange, count_ids};
 use replab_lab::Lab;
 use replab_lab::messages::Msg;
 
@@ -34,7 +34,7 @@ fn counted(lab: &Lab) -> Vec<(u64, u64)> {
     let changes = lab.first_group().group.primary_changes.iter();
     let losses = changes.map(|change| change.counted.as_ref().unwrap());
     losses
-        .map(|loss| (count(&loss.writes), count(&loss.perhaps_earlier)))
+        .map(|loss| (count_ids(&loss.writes), count_ids(&loss.perhaps_earlier)))
         .collect()
 }
 

@@ -701,5 +701,5 @@ const SLOW_STANDBY_GRACE_MS: u64 = 5_000;
 const BOTH: [(&str, &str, u64); 2] = [("s1", "quorum", 100), ("s2", "quorum", 100)];
 
 fn guaranteed(lab: &Lab) -> u64 {
-    replab_data::work::write_ids::count(&lab.model.first_group().ledger.guaranteed)
+    replab_data::work::write_ids::count_ids(&lab.model.first_group().ledger.guaranteed)
 }

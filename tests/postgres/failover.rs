@@ -16,7 +16,7 @@ use replab_data::Lsn;
 use replab_data::failover::histories::{Rejoined, RejoinedBy};
 use replab_data::nodes::sample::{NodeState, Role};
 use replab_data::tone::Tone;
-use replab_data::work::write_ids::count;
+use replab_data::work::write_ids::count_ids;
 use replab_data::work::writer::{Rate, WriterPlan};
 use replab_lab::LabModel;
 
@@ -285,7 +285,7 @@ async fn silent_and_cut_off_primaries(mut harness: Harness) {
         .model()
         .rejoins
         .iter()
-        .map(|(_, _, how)| count(how.discarded_rows.as_ref().unwrap()))
+        .map(|(_, _, how)| count_ids(how.discarded_rows.as_ref().unwrap()))
         .sum::<u64>();
 
     assert!(
@@ -379,14 +379,18 @@ async fn without_fencing_two_primaries_remain(mut harness: Harness) {
     harness.until_mentioned(&format!("{lost} on p")).await;
     let p: u64 = harness.psql("p", ROWS).await.parse().unwrap();
     let new: u64 = harness.psql(now.as_str(), ROWS).await.parse().unwrap();
-    assert_eq!(p - count(&theirs.only), new - count(&ours.only), "the rest both have");
+    assert_eq!(
+        p - count_ids(&theirs.only),
+        new - count_ids(&ours.only),
+        "the rest both have"
+    );
     for command in ["fence p", "heal", "rejoin p", "resume"] {
         harness.command(command).await;
     }
 
     assert_eq!(
-        last_rejoin(harness.model()).discarded_rows.as_ref().map(count),
-        Ok(count(&theirs.only))
+        last_rejoin(harness.model()).discarded_rows.as_ref().map(count_ids),
+        Ok(count_ids(&theirs.only))
     );
     harness.close().await;
 }

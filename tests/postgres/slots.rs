@@ -13,7 +13,7 @@ use replab_data::nodes::sample::SenderRow;
 use replab_data::nodes::topology::Topology;
 use replab_data::terms::Stream;
 use replab_data::tone::Tone;
-use replab_data::work::write_ids::count;
+use replab_data::work::write_ids::count_ids;
 use replab_data::work::writer::WriterPlan;
 use replab_lab::LabModel;
 use replab_lesson::condition::Condition;
@@ -426,7 +426,7 @@ async fn a_receiver_of_a_standbys_name_is_not_that_standby() {
         return;
     };
 
-    let guaranteed = |m: LabModel| count(&m.ledger.guaranteed);
+    let guaranteed = |m: LabModel| count_ids(&m.ledger.guaranteed);
     harness.command("sync any 1 (s1, s2)").await;
     harness.until_true("guaranteed writes", |m| guaranteed(m) > 20).await;
     let (mut receiver, _dir) = receivewal(&harness, "s1").await;

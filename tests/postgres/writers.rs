@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use replab_data::WriteId;
 use replab_data::terms::CommitLevel;
 use replab_data::work::node_rows::NodeReading;
-use replab_data::work::write_ids::{Ack, count};
+use replab_data::work::write_ids::{Ack, count_ids};
 use replab_pg::{Classifier, Insert, Privileges, QueryLimits, ServerMessage, Wire, WireError, WriteOutcome, sql};
 use replab_workload::{ClientState, WriterConfig, WriterEvent, Writers};
 use tokio::sync::mpsc;
@@ -286,7 +286,7 @@ async fn agrees(server: &TestServer, seen: &WriterTotals) {
     let NodeReading::Rows { present, .. } = server.control.read_visible_writes().await.unwrap() else {
         panic!()
     };
-    assert_eq!(count(&present), seen.count(Ack::Acked) as u64);
+    assert_eq!(count_ids(&present), seen.count(Ack::Acked) as u64);
 }
 
 #[lab_test]

@@ -18,7 +18,7 @@ use replab_data::OpId;
 use replab_data::failover::histories::RejoinedBy;
 use replab_data::nodes::topology::Topology;
 use replab_data::text::count_with_noun;
-use replab_data::work::write_ids::count;
+use replab_data::work::write_ids::count_ids;
 use replab_data::work::writer::{Rate, WriterPlan};
 use replab_lab::LabModel;
 use replab_report::Report;
@@ -282,7 +282,7 @@ impl<'a> ChaosRun<'a> {
             if let Some(round) = self.report.rounds.last_mut() {
                 let ledger = &self.session.lab.groups[0].ledger;
                 round.acked = ledger.counts().acked;
-                round.guaranteed = count(&ledger.guaranteed);
+                round.guaranteed = count_ids(&ledger.guaranteed);
                 let line = round.summary_line();
                 if self.options.args.journal {
                     self.print_line(&format_journal_since(&self.session.lab.shared, self.first_entry))?;

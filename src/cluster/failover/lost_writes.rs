@@ -10,7 +10,7 @@
 //! timeline 1 up to the same fork, so the second failover can't have lost those writes. The first one did.
 
 use replab_data::Stamp;
-use replab_data::work::write_ids::{WriteIds, add_all, count, ids_difference, ids_intersection};
+use replab_data::work::write_ids::{WriteIds, add_all, count_ids, ids_difference, ids_intersection};
 use serde::{Deserialize, Serialize};
 
 use crate::failover::primary_change::PrimaryChange;
@@ -31,7 +31,7 @@ pub struct CountedLoss {
 
 impl CountedLoss {
     pub fn at_most(&self) -> u64 {
-        count(&self.writes) + count(&self.perhaps_earlier)
+        count_ids(&self.writes) + count_ids(&self.perhaps_earlier)
     }
 }
 
@@ -79,7 +79,7 @@ impl Group {
         if let Some(last) = last.filter(|last| last.perhaps_earlier.is_empty())
             && self.earlier_loss().is_some()
         {
-            verification.lost_by_last_change = Some(count(&last.writes));
+            verification.lost_by_last_change = Some(count_ids(&last.writes));
         }
     }
 

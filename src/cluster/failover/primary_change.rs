@@ -6,7 +6,7 @@
 //! (`lost_writes.rs`).
 
 use replab_data::nodes::sample::NodeState;
-use replab_data::work::write_ids::{WriteIds, count};
+use replab_data::work::write_ids::{WriteIds, count_ids};
 use replab_data::{Lsn, NodeName, Stamp};
 use serde::{Deserialize, Serialize};
 
@@ -235,6 +235,6 @@ impl Group {
 
         let timelines = self.ledger.timeline_writes.by_timeline.iter();
         let skipped = timelines.filter(|(timeline, _)| is_skipped(**timeline));
-        skipped.map(|(_, writes)| count(writes)).sum()
+        skipped.map(|(_, writes)| count_ids(writes)).sum()
     }
 }

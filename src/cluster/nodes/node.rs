@@ -339,30 +339,7 @@ impl Node {
     pub fn receiver(&self) -> Option<&ReceiverRow> {
         self.sample.as_ref()?.receiver.as_ref()
     }
-}
 
-impl Group {
-    /// The node that this one is configured to follow.
-    pub fn upstream_of(&self, node: &Node) -> Option<&Node> {
-        self.node(node.upstream.as_ref()?)
-    }
-
-    /// The node that `server` knows by this `application_name`. Of several, one that follows it comes first, and the
-    /// server itself last.
-    pub fn node_by_application_name(&self, server: &Node, name: &str) -> Option<&Node> {
-        let named = self.nodes.iter().filter(|node| node.connects_as(name));
-        named.min_by_key(|node| (!node.follows(&server.name), node.name == server.name))
-    }
-
-    /// Whether a node's last sample shows a copy of this group's cluster.
-    pub fn has_own_system_identifier(&self, node: &Node) -> bool {
-        node.sample
-            .as_ref()
-            .is_some_and(|s| Some(s.system_identifier) == self.system_identifier)
-    }
-}
-
-impl Node {
     /// The last error of a subscription's workers. One that names no subscription counts only if there is no other,
     /// or if it is the launcher's warning that it can't start a worker.
     pub fn last_error_of(&self, subscription: &SampledSubscription) -> Option<&LoggedError> {
@@ -391,5 +368,26 @@ impl Node {
                 Some(name) => *name == subscription.name && is_about_it(error),
                 None => is_only_one || has_origin(error) || error.is_warning(),
             })
+    }
+}
+
+impl Group {
+    /// The node that this one is configured to follow.
+    pub fn upstream_of(&self, node: &Node) -> Option<&Node> {
+        self.node(node.upstream.as_ref()?)
+    }
+
+    /// The node that `server` knows by this `application_name`. Of several, one that follows it comes first, and the
+    /// server itself last.
+    pub fn node_by_application_name(&self, server: &Node, name: &str) -> Option<&Node> {
+        let named = self.nodes.iter().filter(|node| node.connects_as(name));
+        named.min_by_key(|node| (!node.follows(&server.name), node.name == server.name))
+    }
+
+    /// Whether a node's last sample shows a copy of this group's cluster.
+    pub fn has_own_system_identifier(&self, node: &Node) -> bool {
+        node.sample
+            .as_ref()
+            .is_some_and(|s| Some(s.system_identifier) == self.system_identifier)
     }
 }

@@ -9,7 +9,7 @@ use replab_data::nodes::topology::GroupName;
 use replab_data::primaries::shared_rows::{ALL_TABLES, DiffResult, ITEMS};
 use replab_data::text::count_with_noun;
 use replab_data::tone::Tone;
-use replab_data::work::write_ids::{WriteIds, count, ids_difference, ids_intersection};
+use replab_data::work::write_ids::{WriteIds, count_ids, ids_difference, ids_intersection};
 use replab_data::{NodeName, Stamp};
 use serde::{Deserialize, Serialize};
 
@@ -229,7 +229,7 @@ fn undelivered_rows(holder: Model, other: Model) -> Option<UndeliveredRows> {
     Some(UndeliveredRows {
         present_on: of_holder.primary.clone()?,
         missing_on: of_other.primary.clone()?,
-        rows: count(&lost) + count(&skipped_writes(holder, other).unwrap_or_default()),
+        rows: count_ids(&lost) + count_ids(&skipped_writes(holder, other).unwrap_or_default()),
     })
 }
 

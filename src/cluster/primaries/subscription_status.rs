@@ -5,7 +5,7 @@ use replab_data::log::logged_errors::{Activity, LoggedError};
 use replab_data::nodes::topology::{GroupName, Subscription};
 use replab_data::text::count_with_noun;
 use replab_data::tone::Tone;
-use replab_data::work::write_ids::{count, ids_difference, ids_union};
+use replab_data::work::write_ids::{count_ids, ids_difference, ids_union};
 
 use crate::command::{Command, SubscriptionCommand};
 use crate::failover::handover::HandoverKind;
@@ -93,7 +93,7 @@ fn count_writes_in_transit(cluster: &Cluster, status: &SubscriptionStatus) -> Op
     let sent = from.verification.as_ref()?;
     let absent = ids_difference(&sent.acked, &to.verification.as_ref()?.foreign);
     let gone = ids_union(&sent.lost_ids, &row_gaps::skipped_writes(from, to).unwrap_or_default());
-    Some(count(&ids_difference(&absent, &gone)))
+    Some(count_ids(&ids_difference(&absent, &gone)))
 }
 
 /// Whether the group's primary is another server than its subscriptions lead to, and they haven't been repointed to it
@@ -280,7 +280,7 @@ fn count_unreplicated_writes(from: Model, to: Model, last_count: Option<(Stamp, 
 
     match last_count {
         Some((asked, _)) if asked == sent.asked => last_count,
-        _ => Some((sent.asked, count(&ids_difference(&sent.acked, &received.foreign)))),
+        _ => Some((sent.asked, count_ids(&ids_difference(&sent.acked, &received.foreign)))),
     }
 }
 

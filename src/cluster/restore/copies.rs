@@ -4,7 +4,7 @@ use replab_data::archive::segment::Segment;
 use replab_data::nodes::sample::{Role, Sample};
 use replab_data::restore::CopyReading;
 use replab_data::tone::Tone;
-use replab_data::work::write_ids::{WriteIds, count, ids_difference, ids_intersection, ids_union};
+use replab_data::work::write_ids::{WriteIds, count_ids, ids_difference, ids_intersection, ids_union};
 use replab_data::{Lsn, NodeName, Stamp};
 
 use crate::command::{Command, RestoreCommand};
@@ -220,10 +220,10 @@ fn classify_writes(group: &Group, restore: &Restore, restored_to: Option<Stamp>,
         absent.clone()
     };
 
-    let missing = count(&missing_ids);
+    let missing = count_ids(&missing_ids);
     RestoredWrites {
-        present: count(&ids_intersection(&acknowledged(group), rows)),
-        left_out: count(&absent) - missing,
+        present: count_ids(&ids_intersection(&acknowledged(group), rows)),
+        left_out: count_ids(&absent) - missing,
         missing,
         missing_ids,
     }

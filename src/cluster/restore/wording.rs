@@ -9,7 +9,7 @@ use replab_data::restore::target::{RestoreRequest, Target, TargetTimeline};
 use replab_data::restore::{BackupName, CommitRecord, CopyReading};
 use replab_data::text::{capitalize, count_with_noun, joined, singular_or_plural};
 use replab_data::tone::Tone;
-use replab_data::work::write_ids::{count, ids_intersection};
+use replab_data::work::write_ids::{count_ids, ids_intersection};
 use replab_data::{Lsn, NodeName, Stamp};
 
 use crate::archive::archiver::ArchiverState;
@@ -139,7 +139,7 @@ fn describe_stop(restore: &Restore) -> String {
 fn explain_missing_writes(model: Model, restore: &Restore) -> Option<String> {
     let (timeline, lsn) = restore.end?;
     let lost = match (&model.verification, &restore.writes) {
-        (Some(verification), Some(writes)) => count(&ids_intersection(&writes.missing_ids, &verification.lost_ids)),
+        (Some(verification), Some(writes)) => count_ids(&ids_intersection(&writes.missing_ids, &verification.lost_ids)),
         _ => 0,
     };
 

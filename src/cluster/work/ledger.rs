@@ -40,7 +40,7 @@
 
 use std::collections::BTreeMap;
 
-use replab_data::work::write_ids::{Ack, IdRange, WriteIds, add_all, add_range, count, ids_difference, ids_union};
+use replab_data::work::write_ids::{Ack, IdRange, WriteIds, add_all, add_range, count_ids, ids_difference, ids_union};
 use serde::{Deserialize, Serialize};
 
 use crate::work::acked_wal::AckedWal;
@@ -128,7 +128,7 @@ impl Ledger {
 
     /// How many writes were acknowledged without a warning since the last sample of the primary, and may be guaranteed.
     pub(crate) fn undecided_count(&self) -> u64 {
-        count(&self.fresh)
+        count_ids(&self.fresh)
     }
 
     /// At a sample of the primary, decides whether the writes acknowledged since the last one are guaranteed. Returns
@@ -188,14 +188,14 @@ impl Ledger {
     /// Whether every answer belongs to a write that was tried, and no write has two answers.
     pub fn is_consistent(&self) -> bool {
         let answers = [&self.acked, &self.warned, &self.failed, &self.unknown];
-        let total: u64 = answers.iter().map(|ids| count(ids)).sum();
+        let total: u64 = answers.iter().map(|ids| count_ids(ids)).sum();
         let union = answers.iter().fold(WriteIds::new(), |all, ids| ids_union(&all, ids));
         let counts = self.counts;
 
-        count(&union) == total
+        count_ids(&union) == total
             && ids_difference(&union, &self.tried).is_empty()
             && total == counts.acked + counts.acked_with_warning + counts.failed + counts.unknown
-            && count(&self.tried) == counts.tried
+            && count_ids(&self.tried) == counts.tried
     }
 }
 
@@ -259,7 +259,7 @@ mod tests {
                 pending: count_of(None),
             });
             prop_assert!(ledger.is_consistent());
-            prop_assert_eq!((count(&ledger.guaranteed), count(&ledger.ids_with_unknown_guarantee())), (guaranteed, fresh));
+            prop_assert_eq!((count_ids(&ledger.guaranteed), count_ids(&ledger.ids_with_unknown_guarantee())), (guaranteed, fresh));
         }
     }
 
@@ -275,20 +275,26 @@ mod tests {
         acked(&mut ledger, 2);
         ledger.void_guarantees("the rule had changed");
         assert_eq!(
-            (count(&ledger.guaranteed), count(&ledger.ids_with_unknown_guarantee())),
+            (
+                count_ids(&ledger.guaranteed),
+                count_ids(&ledger.ids_with_unknown_guarantee())
+            ),
             (0, 1),
             "the last one is of the new rule"
         );
         ledger.record_primary_change();
         ledger.void_guarantees("s2 was ahead");
         assert_eq!(
-            (count(&ledger.guaranteed), count(&ledger.ids_with_unknown_guarantee())),
+            (
+                count_ids(&ledger.guaranteed),
+                count_ids(&ledger.ids_with_unknown_guarantee())
+            ),
             (0, 0)
         );
         let ended: Vec<(&str, u64)> = ledger
             .voided
             .iter()
-            .map(|(why, ids)| (why.as_str(), count(ids)))
+            .map(|(why, ids)| (why.as_str(), count_ids(ids)))
             .collect();
         assert_eq!(ended, [("s2 was ahead", 1), ("the rule had changed", 1)]);
     }

@@ -25,7 +25,7 @@ use replab_data::failover::transactions::TransactionCount;
 use replab_data::primaries::row_changes::WriterChanges;
 use replab_data::text::{count_with_noun, pluralize, singular_or_plural};
 use replab_data::work::node_rows::{ClusterReading, NodeReading};
-use replab_data::work::write_ids::{WriteIds, count, ids_difference, ids_intersection, ids_union};
+use replab_data::work::write_ids::{WriteIds, count_ids, ids_difference, ids_intersection, ids_union};
 use replab_data::{NodeName, Stamp};
 use serde::{Deserialize, Serialize};
 
@@ -194,10 +194,10 @@ pub fn evaluate(input: &VerificationInput<'_>) -> Verification {
     let nodes = &input.reading.nodes;
     let tally = |reading: &NodeReading| match reading {
         NodeReading::Rows { present, .. } => {
-            let missing = count(&ids_difference(&acked, present));
+            let missing = count_ids(&ids_difference(&acked, present));
             NodeTally {
-                rows: count(present),
-                present: count(&acked) - missing,
+                rows: count_ids(present),
+                present: count_ids(&acked) - missing,
                 missing,
                 ..NodeTally::default()
             }
@@ -211,7 +211,7 @@ pub fn evaluate(input: &VerificationInput<'_>) -> Verification {
     let mut result = Verification {
         at: input.at,
         primary: input.primary.cloned(),
-        acked_count: count(&acked),
+        acked_count: count_ids(&acked),
         nodes: nodes
             .iter()
             .map(|(name, reading)| (name.clone(), tally(reading)))
@@ -251,7 +251,7 @@ fn split_brain_sides(input: &VerificationInput<'_>, acked: &WriteIds) -> BTreeMa
             .filter(|other| **other != name)
             .filter_map(|other| rows(other));
         let only = others.fold(present.clone(), |left, other| ids_difference(&left, other));
-        let acked_only = count(&ids_intersection(&only, acked));
+        let acked_only = count_ids(&ids_intersection(&only, acked));
         sides.insert(name.clone(), SplitBrainSide { only, acked_only });
     }
     sides
@@ -284,18 +284,18 @@ fn rows_if_from_this_lab<'a>(input: &VerificationInput<'_>, reading: &'a NodeRea
 /// Completes `result` by comparing the primary's rows, `present`, with the acknowledged writes.
 fn count_losses(input: &VerificationInput<'_>, present: &WriteIds, acked: &WriteIds, result: &mut Verification) {
     let lost = ids_difference(acked, present);
-    result.lost = count(&lost);
-    result.lost_warned = count(&ids_intersection(&lost, &input.ledger.warned));
-    result.unknown_present = count(&ids_intersection(&input.ledger.unknown, present));
-    result.unknown_absent = count(&input.ledger.unknown) - result.unknown_present;
+    result.lost = count_ids(&lost);
+    result.lost_warned = count_ids(&ids_intersection(&lost, &input.ledger.warned));
+    result.unknown_present = count_ids(&ids_intersection(&input.ledger.unknown, present));
+    result.unknown_absent = count_ids(&input.ledger.unknown) - result.unknown_present;
     let tried = ids_union(&input.ledger.tried, &input.ledger_after.tried);
-    result.strays = count(&ids_difference(present, &tried));
+    result.strays = count_ids(&ids_difference(present, &tried));
 
     for (name, reading) in &input.reading.nodes {
         if let Some(rows) = reading.rows()
             && let Some(tally) = result.nodes.get_mut(name)
         {
-            tally.differing = count(&ids_difference(rows, present)) + count(&ids_difference(present, rows));
+            tally.differing = count_ids(&ids_difference(rows, present)) + count_ids(&ids_difference(present, rows));
         }
 
         let held = rows_if_from_this_lab(input, reading).map_or_default(|rows| ids_intersection(&lost, rows));
@@ -311,9 +311,9 @@ fn count_losses(input: &VerificationInput<'_>, present: &WriteIds, acked: &Write
         .ledger_after
         .voided
         .iter()
-        .filter(|(_, ids)| count(&ids_intersection(&lost, ids)) > 0);
+        .filter(|(_, ids)| count_ids(&ids_intersection(&lost, ids)) > 0);
     result.uncovered = voided_and_lost.map(|(why, _)| why.clone()).collect();
-    result.lost_guaranteed = count(&ids_intersection(&lost, &input.ledger_after.guaranteed));
+    result.lost_guaranteed = count_ids(&ids_intersection(&lost, &input.ledger_after.guaranteed));
     result.asynchronous = !input.ledger_after.had_sync_rule;
     result.verdict = decide_verdict(input, present, &lost);
     result.lost_ids = lost;
@@ -346,17 +346,17 @@ impl Verification {
             .held
             .values()
             .fold(WriteIds::new(), |all, held| ids_union(&all, held));
-        self.stranded = count(&self.stranded_ids);
+        self.stranded = count_ids(&self.stranded_ids);
     }
 }
 
 fn decide_verdict(input: &VerificationInput<'_>, present: &WriteIds, lost: &WriteIds) -> Verdict {
-    let broken = count(&ids_intersection(lost, &input.ledger_after.guaranteed));
-    let undecided = count(&ids_intersection(
+    let broken = count_ids(&ids_intersection(lost, &input.ledger_after.guaranteed));
+    let undecided = count_ids(&ids_intersection(
         lost,
         &input.ledger_after.ids_with_unknown_guarantee(),
     ));
-    let failed_but_present = count(&ids_intersection(&input.ledger.failed, present));
+    let failed_but_present = count_ids(&ids_intersection(&input.ledger.failed, present));
 
     let mut findings = Vec::new();
     if broken > 0 {

@@ -14,7 +14,7 @@ use replab_data::primaries::row_changes;
 use replab_data::text::count_with_noun;
 use replab_data::tone::Tone;
 use replab_data::work::node_rows::ClusterReading;
-use replab_data::work::write_ids::{WriteIds, count, format_first_ids, ids_difference, ids_union};
+use replab_data::work::write_ids::{WriteIds, count_ids, format_first_ids, ids_difference, ids_union};
 use replab_data::{NodeName, OpId};
 
 use crate::commands::checks::require_node;
@@ -376,7 +376,7 @@ fn describe_verdict(model: Model) -> (Tone, String) {
 }
 
 fn describe_split_brain_side(node: &NodeName, side: &SplitBrainSide) -> String {
-    match count(&side.only) {
+    match count_ids(&side.only) {
         0 => format!("{node} has no writer rows that the others don't have"),
         rows => format!(
             "only {node} has {} from the writer ({})",

@@ -113,9 +113,7 @@ impl SampledSubscription {
     pub fn source_database(&self) -> &str {
         self.publisher_database.as_ref().unwrap_or(&self.database)
     }
-}
 
-impl SampledSubscription {
     /// The publisher's name, or its address if that is unknown to the lab.
     pub fn describe_publisher(&self) -> String {
         let unknown = || format!("an unknown server ({})", self.publisher.address);

@@ -261,6 +261,41 @@ impl DiffResult {
             [true, false] => unknown(&format!("some changes from {b} have not reached {a}")),
         }
     }
+
+    /// The key and the values of each differing row that it lists.
+    pub fn listed_rows(&self) -> impl Iterator<Item = (String, [Option<String>; 2])> {
+        let items = self.differences.iter().map(|row| {
+            let values = row.sides.clone().map(|side| Some(side?.value));
+            (row.id.to_string(), values)
+        });
+        items.chain(
+            self.other_tables
+                .iter()
+                .map(|row| (self.row_label(row), row.sides.clone())),
+        )
+    }
+
+    /// Whether every row that it doesn't list is the same on both sides.
+    pub fn lists_all_differences(&self) -> bool {
+        let is_whole = self.drained == [true; 2] && self.changing == 0 && !self.is_incomplete;
+        is_whole && self.listed_rows().count() as u64 == self.differing
+    }
+
+    /// The tables that differ, and those that don't. A result that names none is about the lab's own table.
+    pub fn differing_and_clean_tables(&self) -> (BTreeSet<String>, BTreeSet<String>) {
+        let mut differing = BTreeSet::from_iter(self.differing_tables.clone());
+        let mut compared = BTreeSet::from_iter(self.compared_tables.clone());
+        if compared.is_empty() {
+            compared.insert(ITEMS.to_owned());
+        }
+        if self.differing > 0 && compared.len() == 1 {
+            differing.clone_from(&compared);
+        }
+
+        let is_complete = self.drained == [true; 2] && self.changing == 0 && !self.is_incomplete;
+        compared.retain(|table| is_complete && !differing.contains(table));
+        (differing, compared)
+    }
 }
 
 /// "Row 7: a has this, b has no such row"
@@ -394,46 +429,7 @@ impl ConflictOutcome {
     }
 }
 
-impl DiffResult {
-    /// The key and the values of each differing row that it lists.
-    pub fn listed_rows(&self) -> impl Iterator<Item = (String, [Option<String>; 2])> {
-        let items = self.differences.iter().map(|row| {
-            let values = row.sides.clone().map(|side| Some(side?.value));
-            (row.id.to_string(), values)
-        });
-        items.chain(
-            self.other_tables
-                .iter()
-                .map(|row| (self.row_label(row), row.sides.clone())),
-        )
-    }
-
-    /// Whether every row that it doesn't list is the same on both sides.
-    pub fn lists_all_differences(&self) -> bool {
-        let is_whole = self.drained == [true; 2] && self.changing == 0 && !self.is_incomplete;
-        is_whole && self.listed_rows().count() as u64 == self.differing
-    }
-}
-
-impl DiffResult {
-    /// The tables that differ, and those that don't. A result that names none is about the lab's own table.
-    pub fn differing_and_clean_tables(&self) -> (BTreeSet<String>, BTreeSet<String>) {
-        let mut differing = BTreeSet::from_iter(self.differing_tables.clone());
-        let mut compared = BTreeSet::from_iter(self.compared_tables.clone());
-        if compared.is_empty() {
-            compared.insert(ITEMS.to_owned());
-        }
-        if self.differing > 0 && compared.len() == 1 {
-            differing.clone_from(&compared);
-        }
-
-        let is_complete = self.drained == [true; 2] && self.changing == 0 && !self.is_incomplete;
-        compared.retain(|table| is_complete && !differing.contains(table));
-        (differing, compared)
-    }
-}
-
-/// The progress of a comparison that [`Effect::CheckRows`] has asked for.
+/// The progress of a comparison that `Effect::CheckRows` has asked for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CheckProgress {
     Started,

@@ -54,6 +54,18 @@ impl TraceMessage {
     pub fn is_reply(self) -> bool {
         matches!(self, Self::Written | Self::Flushed | Self::Replayed)
     }
+
+    /// Its label on an arrow.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Commit => "COMMIT",
+            Self::Wal => "WAL",
+            Self::Written => "written",
+            Self::Flushed => "flushed",
+            Self::Replayed => "replayed",
+            Self::Answer => "OK",
+        }
+    }
 }
 
 /// A message that passed a relay. Times are microseconds since the client's `COMMIT` entered its relay.
@@ -322,20 +334,6 @@ impl CommitTrace {
 
         let candidates = self.plan.standbys.iter().filter(could_reply);
         Some((count, candidates.map(|standby| &standby.node).collect()))
-    }
-}
-
-impl TraceMessage {
-    /// Its label on an arrow.
-    pub fn label(self) -> &'static str {
-        match self {
-            Self::Commit => "COMMIT",
-            Self::Wal => "WAL",
-            Self::Written => "written",
-            Self::Flushed => "flushed",
-            Self::Replayed => "replayed",
-            Self::Answer => "OK",
-        }
     }
 }
 

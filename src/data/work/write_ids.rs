@@ -40,7 +40,7 @@ impl IdRange {
 pub type WriteIds = BTreeMap<u32, Ranges>;
 
 /// How many ids there are.
-pub fn count(ids: &WriteIds) -> u64 {
+pub fn count_ids(ids: &WriteIds) -> u64 {
     ids.values().map(Ranges::count).sum()
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use replab_data::experiment::{ExperimentRequest, FailureKind};
 use replab_data::restore::BackupName;
 use replab_data::text::count_with_noun;
-use replab_data::work::write_ids::{count, ids_difference};
+use replab_data::work::write_ids::{count_ids, ids_difference};
 use replab_pg::sql::repair_check as sql;
 use replab_pg::trial_restore;
 
@@ -48,7 +48,7 @@ async fn restore_and_count(lab: &Context, request: &ExperimentRequest, backup: &
     }
 
     let restored = trial_restore::parse_output(&done.output, marker);
-    let missing = match count(&ids_difference(&request.acknowledged, &restored.writes)) {
+    let missing = match count_ids(&ids_difference(&request.acknowledged, &restored.writes)) {
         0 if restored.has_marker => return Ok(()),
         0 => "the newest row".to_owned(),
         missing => count_with_noun(missing, "acknowledged write"),

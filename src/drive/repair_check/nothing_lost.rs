@@ -4,7 +4,7 @@ use replab_data::NodeName;
 use replab_data::experiment::{ExperimentRequest, FailureKind};
 use replab_data::names::WRITES_TABLE;
 use replab_data::text::count_with_noun;
-use replab_data::work::write_ids::{count, ids_difference};
+use replab_data::work::write_ids::{count_ids, ids_difference};
 use replab_pg::sql::repair_check as sql;
 use replab_pg::sql::test_rows::UserTable;
 
@@ -68,7 +68,7 @@ async fn check_acknowledged_writes(lab: &Context, request: &ExperimentRequest) -
     let reading = control_of(lab, primary)?.read_visible_writes().await?;
     let present = reading.rows().cloned().unwrap_or_default();
 
-    let lost = count(&ids_difference(&request.acknowledged, &present));
+    let lost = count_ids(&ids_difference(&request.acknowledged, &present));
     if lost > 0 {
         let text = format!("{primary} was missing {}", count_with_noun(lost, "acknowledged write"));
         return Err(refusal(FailureKind::DataLost(lost), text));

@@ -26,7 +26,7 @@ use replab_data::text::format_bytes;
 use replab_data::units::Dimension;
 use replab_data::work::comparison::{ComparisonColumn, find_value};
 use replab_data::work::reads::ReadStats;
-use replab_data::work::write_ids::count;
+use replab_data::work::write_ids::count_ids;
 
 use crate::condition::words;
 
@@ -247,7 +247,7 @@ quantities! {
     "verdict" Lab Text "guarantees: #" "sound, unknown or broken, at the last verify" => |m| text_or_unknown(m.verification.as_ref().map(|v| v.verdict.word()));
     "present" Node Count "acknowledged writes on @: #" "acknowledged writes that the node had at the last verify" => |m, n| count_or_unknown(last_verify_tally(m, n).map(|t| t.present));
     "missing" Node Count "acknowledged writes missing on @: #" "acknowledged writes missing from the node at the last verify" => |m, n| count_or_unknown(last_verify_tally(m, n).map(|t| t.missing));
-    "only_on" Node Count "rows that only @ has: #" "writer rows that no other primary had, at the last verify with two primaries" => |m, n| count_or_unknown(split_brain_side(m, n).map(|s| count(&s.only)));
+    "only_on" Node Count "rows that only @ has: #" "writer rows that no other primary had, at the last verify with two primaries" => |m, n| count_or_unknown(split_brain_side(m, n).map(|s| count_ids(&s.only)));
     "lost_if_it_loses" Node Count "acknowledged rows that only @ has: #" "acknowledged rows that only this primary has, which are lost if another primary is kept" => |m, n| count_or_unknown(split_brain_side(m, n).map(|s| s.acked_only));
     "backups" Lab Count "base backups: #" "base backups in the store, including those taken by hand" => |m| count_or_unknown(m.recovery.available_backups().count() as u64);
     "restore" Node Text "restore of @: #" "none (not a restored copy), recovering, paused (at its target) or promoted" => |m, n| text_or_unknown(restore_stage(m, n));
@@ -270,7 +270,7 @@ quantities! {
     "patroni_log" Node Lines "Patroni on @ logs: #" "what the node's Patroni has logged since it was last idle" => |m, n| patroni_member(m, n).map_or(QuantityValue::Unknown, |member| QuantityValue::Lines(member.messages.clone()));
     "pending_restart" Node Text "@ needs a restart: #" "yes if its Patroni reports a changed setting that needs a restart" => |m, n| patroni_member(m, n).and_then(|member| member.status.as_ref()).map_or(QuantityValue::Unknown, |status| yes_no_value(status.needs_restart));
     "longest_outage" Lab Time "longest time without writes: #" "the longest write outage since the lab was built, including an ongoing outage" => |m| count_or_unknown(m.incidents.longest_outage_ms());
-    "discarded" Node Count "rows discarded when @ rejoined: #" "the clients' rows that this node's last rejoin discarded" => |m, n| count_or_unknown(last_rejoin_of(m, n).and_then(|r| r.discarded_rows.as_ref().ok()).map(count));
+    "discarded" Node Count "rows discarded when @ rejoined: #" "the clients' rows that this node's last rejoin discarded" => |m, n| count_or_unknown(last_rejoin_of(m, n).and_then(|r| r.discarded_rows.as_ref().ok()).map(count_ids));
     "rejoin_method" Node Text "@ rejoined: #" "straight, rewound or rebuilt: how it last rejoined" => |m, n| text_or_unknown(last_rejoin_of(m, n).map(|r| r.method.word()));
     "sql_value" Lab Text "the query returns: #" "the first column of the first row that the last `sql` returned" => |m| text_or_unknown(last_sql(m).and_then(first_value));
     "sql_rows" Lab Count "rows that the query returns: #" "how many rows the last `sql` returned" => |m| count_or_unknown(last_sql(m).map(row_count));
@@ -293,7 +293,7 @@ quantities! {
     "differing" Lab Count "rows that differ: #" "writer rows that are on a node but not on the primary, or vice versa, across all nodes at the last verify" => |m| count_or_unknown(differing_row_count(m));
     "unexpected_rows" Lab Count "rows that no client tried to write: #" "writer rows on the primary that no client tried to write, at the last verify" => |m| count_or_unknown(m.verification.as_ref().filter(|v| v.evaluated).map(|v| v.strays));
     "elections_safe" Lab Text "elections safe: #" "yes until an election goes ahead with too few responses, or a standby is promoted while it lags or the primary is running; then no" => |m| yes_no_value(m.unsafe_election.is_none());
-    "only_here" Node Count "rows that only @ has: #" "rows that this primary had and the other primary didn't, at the last verify" => |m, n| count_or_unknown(split_brain_side(m, n).map(|s| count(&s.only)));
+    "only_here" Node Count "rows that only @ has: #" "rows that this primary had and the other primary didn't, at the last verify" => |m, n| count_or_unknown(split_brain_side(m, n).map(|s| count_ids(&s.only)));
     "log" Node Lines "@ logged: #" "the node's log lines since the lesson's last action started, without the lab's own successful logins; compare with ~ (a line contains the text) or !~ (no line does)" => words::log_since_last_action;
     "session" Session Text "session @: #" "running, idle, in_transaction, failed (a transaction that can only be rolled back) or closed" => |s| text_or_unknown(s.state_label());
     "session_value" Session Text "session @ got: #" "the first column of the first row of the session's last statement" => |s| text_or_unknown(s.result.as_ref().and_then(first_value));

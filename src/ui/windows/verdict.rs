@@ -9,7 +9,7 @@ use replab_cluster::work::verdict::{Verdict, Verification};
 use replab_data::failover::transactions::{Transaction, TransactionCount, describe_tables};
 use replab_data::primaries::row_changes;
 use replab_data::text::{capitalize, singular_or_plural};
-use replab_data::work::write_ids::count;
+use replab_data::work::write_ids::count_ids;
 use replab_lab::LabModel;
 
 use crate::input::keys::Key;
@@ -139,7 +139,7 @@ fn per_node_table(verification: &Verification, width: usize, theme: &Theme) -> V
             line![name, Span::styled(why, theme.warn)]
         } else {
             let present = number(&metrics::format_count(tally.present), Style::new());
-            let stranded = verification.held.get(node).map_or(0, count);
+            let stranded = verification.held.get(node).map_or(0, count_ids);
             line![name, present, alarm(tally.missing), alarm(stranded)]
         });
     }

@@ -28,7 +28,7 @@ fn guarantee_needs_the_rule_before_and_after() {
         lab.msg(Msg::Wrote(vec![(range, Ack::Acked)]));
         let after = if change_between { "" } else { rule };
         lab.observe("p", primary(after, &[("s1", "sync", 100), ("s2", "async", 100)], 0));
-        replab_data::work::write_ids::count(&lab.model.first_group().ledger.guaranteed)
+        replab_data::work::write_ids::count_ids(&lab.model.first_group().ledger.guaranteed)
     };
     assert_eq!(run(false, CommitLevel::On), 10);
     assert_eq!(run(true, CommitLevel::On), 0);

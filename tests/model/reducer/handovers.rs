@@ -50,7 +50,7 @@ fn guarantee_ends_when_the_second_primary_is_lost_at_once() {
         writes(&mut lab, 1, 10);
         lab.observe("p", primary(rule, &BOTH, 0));
         assert_eq!(
-            replab_data::work::write_ids::count(&lab.model.first_group().ledger.guaranteed),
+            replab_data::work::write_ids::count_ids(&lab.model.first_group().ledger.guaranteed),
             10
         );
         lab.command("kill p");

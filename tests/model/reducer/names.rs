@@ -127,7 +127,7 @@ const SLOTS: &[(&str, Option<i32>, bool)] = &[("s1", Some(11), false), ("s2", So
 /// Acknowledges writes between two samples of this primary. Returns how many are guaranteed.
 fn guaranteed_between(lab: &mut Lab, samples: [Sample; 2], first: u64) -> u64 {
     let [before, after] = samples;
-    let guaranteed = |lab: &Lab| replab_data::work::write_ids::count(&lab.model.first_group().ledger.guaranteed);
+    let guaranteed = |lab: &Lab| replab_data::work::write_ids::count_ids(&lab.model.first_group().ledger.guaranteed);
     lab.observe("p", before);
     let had = guaranteed(lab);
     let range = IdRange {

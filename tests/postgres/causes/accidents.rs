@@ -461,7 +461,7 @@ async fn rejoin_counts_the_rows_of_a_standby_that_cannot_restart(mut harness: Ha
 
     run(&mut harness, &["shell s2 rm -r $PGDATA/pg_twophase", "rejoin s2"]).await;
     let discarded = harness.model().rejoins[0].2.discarded_rows.clone().unwrap();
-    assert_eq!(replab_data::work::write_ids::count(&discarded), rows[0] - rows[1]);
+    assert_eq!(replab_data::work::write_ids::count_ids(&discarded), rows[0] - rows[1]);
     harness.close().await;
 }
 

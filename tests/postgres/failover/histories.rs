@@ -3,7 +3,7 @@
 use replab_cluster::journal::EntryKind;
 use replab_data::failover::histories::RejoinedBy;
 use replab_data::tone::Tone;
-use replab_data::work::write_ids::count;
+use replab_data::work::write_ids::count_ids;
 
 use super::{
     assert_refused, assert_rejoined, assert_standby_of, catch_up, last_rejoin, quiesce, steady, wait_for_writes,
@@ -34,8 +34,8 @@ async fn two_primaries(mut harness: Harness) {
     let sides = harness.model().verification.clone().unwrap().sides;
     let ours = &sides[&name("s1")];
     let theirs = &sides[&name("p")];
-    let only_s1 = count(&ours.only);
-    let only_p = count(&theirs.only);
+    let only_s1 = count_ids(&ours.only);
+    let only_p = count_ids(&theirs.only);
     assert!(only_s1 >= 100 && only_p >= 100, "{only_s1} {only_p}");
     assert_eq!(p - only_p, s1 - only_s1, "what both have is the same");
     assert_eq!(harness.model().verification.as_ref().unwrap().lost, theirs.acked_only);
@@ -43,7 +43,7 @@ async fn two_primaries(mut harness: Harness) {
     assert!(harness.try_psql("p", "SELECT 1").await.is_err());
     harness.command("rejoin p").await;
     assert_eq!(
-        last_rejoin(harness.model()).discarded_rows.as_ref().map(count),
+        last_rejoin(harness.model()).discarded_rows.as_ref().map(count_ids),
         Ok(only_p)
     );
     assert_rejoined(&mut harness, "p").await;
@@ -110,7 +110,7 @@ async fn two_histories_with_one_timeline_id(mut harness: Harness) {
     assert_eq!(
         (
             last_rejoin(harness.model()).method,
-            last_rejoin(harness.model()).discarded_rows.as_ref().map(count)
+            last_rejoin(harness.model()).discarded_rows.as_ref().map(count_ids)
         ),
         (RejoinedBy::Rebuilt, Ok(0))
     );

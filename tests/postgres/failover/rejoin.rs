@@ -4,7 +4,7 @@ use replab_cluster::command::CommandOrigin;
 use replab_cluster::journal::EntryKind;
 use replab_data::failover::histories::RejoinedBy;
 use replab_data::tone::Tone;
-use replab_data::work::write_ids::count;
+use replab_data::work::write_ids::count_ids;
 use replab_lab::LabModel;
 use replab_runtime::NodePath;
 
@@ -74,13 +74,13 @@ async fn the_old_primary_is_rewound(mut harness: Harness) {
         (
             found.method,
             found.fallback_reason,
-            found.discarded_rows.as_ref().map(count)
+            found.discarded_rows.as_ref().map(count_ids)
         ),
         (RejoinedBy::Rewound, None, Ok(only))
     );
     let acknowledged =
         replab_data::work::write_ids::ids_intersection(&found.discarded_rows.unwrap(), &harness.model().ledger.acked);
-    assert_eq!(count(&acknowledged), only, "they were all acknowledged");
+    assert_eq!(count_ids(&acknowledged), only, "they were all acknowledged");
     let fork = harness
         .psql("s1", "SELECT pg_read_file('pg_wal/00000002.history')")
         .await;
@@ -97,7 +97,10 @@ async fn the_old_primary_is_rewound(mut harness: Harness) {
     harness.command("kill p").await;
     harness.command("rejoin p").await;
     assert_eq!(last_rejoin(harness.model()).method, RejoinedBy::Straight);
-    assert_eq!(last_rejoin(harness.model()).discarded_rows.as_ref().map(count), Ok(0));
+    assert_eq!(
+        last_rejoin(harness.model()).discarded_rows.as_ref().map(count_ids),
+        Ok(0)
+    );
     assert_rejoined(&mut harness, "p").await;
     harness.close().await;
 }
@@ -159,7 +162,7 @@ async fn node_is_rebuilt_when_rewind_fails(mut harness: Harness) {
     harness.command("rejoin p rebuild").await;
     let found = last_rejoin(harness.model()).clone();
     assert_eq!(
-        (found.method, found.discarded_rows.as_ref().map(count)),
+        (found.method, found.discarded_rows.as_ref().map(count_ids)),
         (RejoinedBy::Rebuilt, Ok(0))
     );
     assert_rejoined(&mut harness, "p").await;

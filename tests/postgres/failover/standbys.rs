@@ -8,7 +8,7 @@ use replab_data::OpId;
 use replab_data::failover::histories::RejoinedBy;
 use replab_data::nodes::topology::Topology;
 use replab_data::tone::Tone;
-use replab_data::work::write_ids::count;
+use replab_data::work::write_ids::count_ids;
 use replab_lab::LabModel;
 use replab_runtime::NodePath;
 
@@ -60,7 +60,7 @@ async fn node_without_wal_for_rewind_is_rebuilt(mut harness: Harness) {
     let found = last_rejoin(harness.model()).clone();
     println!("{:?}", found.fallback_reason);
     assert_eq!(
-        (found.method, found.discarded_rows.as_ref().map(count)),
+        (found.method, found.discarded_rows.as_ref().map(count_ids)),
         (RejoinedBy::Rebuilt, Ok(only))
     );
     assert!(
@@ -143,7 +143,7 @@ async fn node_killed_during_counting_keeps_its_rows() {
     harness.command("rejoin p").await;
     let found = last_rejoin(harness.model());
     assert_eq!(
-        (found.method, found.discarded_rows.as_ref().map(count)),
+        (found.method, found.discarded_rows.as_ref().map(count_ids)),
         (RejoinedBy::Rewound, Ok(only))
     );
     harness.close().await;

@@ -7,7 +7,7 @@ use replab_cluster::journal::EntryKind;
 use replab_control::commands::admit::check_admission;
 use replab_data::failover::histories::RejoinedBy;
 use replab_data::tone::Tone;
-use replab_data::work::write_ids::count;
+use replab_data::work::write_ids::count_ids;
 use replab_lab::LabModel;
 
 use super::{
@@ -189,7 +189,7 @@ async fn a_laggard_is_promoted_with_a_warning(mut harness: Harness) {
     assert_eq!(
         (
             last_rejoin(harness.model()).method,
-            last_rejoin(harness.model()).discarded_rows.as_ref().map(count)
+            last_rejoin(harness.model()).discarded_rows.as_ref().map(count_ids)
         ),
         (RejoinedBy::Rewound, Ok(only))
     );

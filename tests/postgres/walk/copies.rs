@@ -3,7 +3,7 @@
 use replab_cluster::primaries::row_gaps::UndeliveredRows;
 use replab_cluster::symptom::Symptom;
 use replab_data::NodeName;
-use replab_data::work::write_ids::{count, ids_difference};
+use replab_data::work::write_ids::{count_ids, ids_difference};
 
 use super::Walk;
 use super::repair::Goal;
@@ -34,7 +34,7 @@ impl Walk {
             differences.extend(copies.iter().map(|(others_rows, other)| UndeliveredRows {
                 present_on: name.clone(),
                 missing_on: other.clone(),
-                rows: count(&ids_difference(rows, others_rows)),
+                rows: count_ids(&ids_difference(rows, others_rows)),
             }));
         }
         differences.retain(|difference| difference.rows > 0);

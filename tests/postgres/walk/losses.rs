@@ -11,7 +11,7 @@ use replab_cluster::failover::lost_writes::CountedLoss;
 use replab_cluster::work::loss_estimate::LossEstimate;
 use replab_cluster::work::loss_status::{ClientLoss, Loss};
 use replab_control::diagnosis::situation::Situation;
-use replab_data::work::write_ids::{WriteIds, count, ids_difference, ids_intersection, ids_union};
+use replab_data::work::write_ids::{WriteIds, count_ids, ids_difference, ids_intersection, ids_union};
 use replab_lab::LabModel;
 
 use super::Walk;
@@ -96,10 +96,11 @@ impl LossHistory {
         lost: Option<&WriteIds>,
     ) -> Option<String> {
         let index = self.changes - 1;
-        let among_lost = |writes: WriteIds| count(&lost.map_or(writes.clone(), |lost| ids_intersection(&writes, lost)));
+        let among_lost =
+            |writes: WriteIds| count_ids(&lost.map_or(writes.clone(), |lost| ids_intersection(&writes, lost)));
         let least = among_lost(self.surely_lost_by(index));
-        let most = count(&self.writes_of(|changes| changes.contains(&index)));
-        let most_earlier = count(&self.writes_of(|changes| changes.start < index));
+        let most = count_ids(&self.writes_of(|changes| changes.contains(&index)));
+        let most_earlier = count_ids(&self.writes_of(|changes| changes.start < index));
 
         let is_true = match own {
             ClientLoss::Counted(writes) => (least..=most).contains(&writes),

@@ -4,7 +4,7 @@ use replab_cluster::journal::{EntryKind, JournalEntry};
 use replab_cluster::symptom::Symptom;
 use replab_cluster::work::durability_guarantee::RULE_CHANGED;
 use replab_cluster::work::verdict::Verdict;
-use replab_data::work::write_ids::{WriteIds, count, ids_difference, ids_intersection, ids_union};
+use replab_data::work::write_ids::{WriteIds, count_ids, ids_difference, ids_intersection, ids_union};
 use replab_lab::LabModel;
 
 use super::{Walk, archive_directory};
@@ -91,16 +91,16 @@ impl Walk {
             let primary = group.primary.as_ref().unwrap().to_string();
             let lost = ids_difference(&acknowledged, &self.writes_on(&primary).await);
 
-            if verification.verdict != Verdict::Sound || verification.lost != count(&lost) {
+            if verification.verdict != Verdict::Sound || verification.lost != count_ids(&lost) {
                 self.fail(&format!(
                     "wrong verdict: {} writes are lost, and verify says: {}",
-                    count(&lost),
+                    count_ids(&lost),
                     verification.headline()
                 ));
             }
 
             let synchronous = ids_intersection(&lost, &self.guaranteed);
-            let silent = count(&ids_difference(
+            let silent = count_ids(&ids_difference(
                 &synchronous,
                 &announced_losses(self.lab().group_at(number)),
             ));

@@ -1,7 +1,7 @@
 //! What one change of the primary has lost.
 
 use replab_data::failover::transactions::TransactionCount;
-use replab_data::work::write_ids::count;
+use replab_data::work::write_ids::count_ids;
 
 use super::{Checked, Doubt, Loss};
 use crate::failover::lost_writes::CountedLoss;
@@ -44,7 +44,7 @@ impl ClientLoss {
 impl From<&CountedLoss> for ClientLoss {
     fn from(counted: &CountedLoss) -> Self {
         if counted.perhaps_earlier.is_empty() {
-            Self::Counted(count(&counted.writes))
+            Self::Counted(count_ids(&counted.writes))
         } else {
             Self::CountedWithEarlier(counted.at_most())
         }

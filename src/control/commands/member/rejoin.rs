@@ -17,7 +17,7 @@ use replab_data::nodes::sample::NodeState;
 use replab_data::outcome::OpOutput;
 use replab_data::text::{count_with_noun, singular_or_plural};
 use replab_data::tone::Tone;
-use replab_data::work::write_ids::{WriteIds, count, format_first_ids, ids_intersection, ids_union};
+use replab_data::work::write_ids::{WriteIds, count_ids, format_first_ids, ids_intersection, ids_union};
 use replab_data::{NodeName, OpId, Stamp};
 
 use crate::Diagnoser;
@@ -220,7 +220,7 @@ pub fn report_stranded_rows(model: &mut ModelMut, id: OpId, stranded_ids: &Write
 }
 
 fn describe_stranded(model: Model, node: &NodeName, stranded_ids: &WriteIds) -> String {
-    let rows = count(stranded_ids);
+    let rows = count_ids(stranded_ids);
     let acked = count_acknowledged(model, stranded_ids);
     format!(
         "{} from the writer {} only on {node}: stranded ({}), {acked} of them acknowledged",
@@ -233,7 +233,7 @@ fn describe_stranded(model: Model, node: &NodeName, stranded_ids: &WriteIds) -> 
 /// How many of these writes were acknowledged, with or without a warning.
 fn count_acknowledged(model: Model, ids: &WriteIds) -> u64 {
     let acknowledged = ids_union(&model.ledger.acked, &model.ledger.warned);
-    count(&ids_intersection(ids, &acknowledged))
+    count_ids(&ids_intersection(ids, &acknowledged))
 }
 
 /// The journal message for a rejoin that began at `started`: its method, where the histories had forked, and what was
@@ -260,7 +260,7 @@ pub(super) fn describe_rejoin(model: Model, node: &NodeName, rejoined: &Rejoined
         Ok(only) if only.is_empty() && matches!(rejoined.method, RejoinedBy::Straight) => String::new(),
         Ok(only) if only.is_empty() => format!("; {node} had no row from the writer that {source} doesn't have"),
         Ok(only) => {
-            let row_count = count(only);
+            let row_count = count_ids(only);
             let acked = count_acknowledged(model, only);
             let rows = count_with_noun(row_count, "row");
             let are = singular_or_plural(row_count, "is", "are");

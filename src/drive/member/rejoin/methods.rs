@@ -6,7 +6,7 @@ use replab_data::action::RejoinMethod;
 use replab_data::failover::histories::{Divergence, RejoinedBy};
 use replab_data::nodes::sample::Sample;
 use replab_data::terms::Stream;
-use replab_data::work::write_ids::count;
+use replab_data::work::write_ids::count_ids;
 use replab_data::{Lsn, NodeName};
 use replab_pg::control::Control;
 use replab_pg::{conf, programs, sql};
@@ -85,7 +85,7 @@ impl RejoinRun<'_> {
                 match self.rewind_and_follow(rejoined_by).await {
                     Ok(()) => return Ok((rejoined_by, None)),
                     Err(why) if method == Some(RejoinMethod::Rewind) => {
-                        let rows = count(&found.diverged_rows);
+                        let rows = count_ids(&found.diverged_rows);
                         return Err(self.stays_down_error(&format!("{rows} rows existed only there; {why}")));
                     }
                     Err(why) if diverged => (Some(why.to_string()), RemainingData::Changed),

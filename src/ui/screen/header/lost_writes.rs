@@ -6,7 +6,7 @@ use replab_control::diagnosis::situation::Failover;
 use replab_data::NodeName;
 use replab_data::failover::transactions::describe_tables;
 use replab_data::text::{capitalize, joined, singular_or_plural};
-use replab_data::work::write_ids::{WriteIds, count, ids_intersection, ids_union};
+use replab_data::work::write_ids::{WriteIds, count_ids, ids_intersection, ids_union};
 use replab_lab::LabModel;
 
 use crate::text::metrics;
@@ -60,7 +60,7 @@ fn describe_whereabouts(model: LabModel, verification: &Verification, lost: &Wri
     let may_have_some = |name: &&NodeName| model.node(name).is_none_or(|node| model.may_have_any(node, lost));
     let unread = joined(verification.unread.iter().filter(may_have_some), " and ");
 
-    let stranded = count(&ids_intersection(&verification.stranded_ids, lost));
+    let stranded = count_ids(&ids_intersection(&verification.stranded_ids, lost));
     let are = singular_or_plural(stranded, "is", "are");
     let stranded = metrics::format_count(stranded);
     match (holders.is_empty(), unread.is_empty()) {

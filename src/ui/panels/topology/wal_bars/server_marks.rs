@@ -5,7 +5,7 @@ use replab_cluster::replication::wal_extent::WalExtent;
 use replab_cluster::work::loss_status::Loss;
 use replab_data::NodeName;
 use replab_data::terms::SyncState;
-use replab_data::work::write_ids::count;
+use replab_data::work::write_ids::count_ids;
 use replab_lab::LabModel;
 
 use super::is_plain_standby;
@@ -136,7 +136,7 @@ fn stranded_writes(node: &Node, model: LabModel) -> Option<BarNote> {
         }
         None => return None,
     };
-    let writes = count(writes);
+    let writes = count_ids(writes);
     (writes > 0).then_some(BarNote::Stranded { writes, is_found })
 }
 
