@@ -1,6 +1,6 @@
 //! The errors that select an exit code.
 
-/// An invalid request. The exit code is [`USAGE`](super::exit::USAGE).
+/// An invalid request. The exit code is `exit::USAGE`.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct UsageError(pub String);

@@ -1,7 +1,7 @@
 //! Keeps a command's output from replacing a recording or a lesson with another kind of file.
 //!
 //! The usual accident is a forgotten file name: in `grade --gradebook *.replab`, the first hand-in becomes the output.
-//! Commands call [`check`] before they do any work. [`write()`] checks again, because the file may have appeared since.
+//! Commands call `check` before they do any work. [`write()`] checks again, because the file may have appeared since.
 //!
 //! Files are recognised by their contents, because course platforms rename them. They aren't parsed, so a truncated
 //! recording and a lesson with a typo are protected too.
@@ -58,7 +58,7 @@ pub(crate) fn check(path: &Path, output: FileKind) -> Result<(), UsageError> {
     )))
 }
 
-/// Writes the file, unless [`check`] refuses it.
+/// Writes the file, unless `check` refuses it.
 pub fn write(path: &Path, output: FileKind, text: &str) -> io::Result<()> {
     check(path, output).map_err(io::Error::other)?;
     fs::write(path, text)

@@ -206,7 +206,7 @@ impl Cluster {
     }
 }
 
-/// What is wrong with one node. [`Group::fault_of`] detects these.
+/// What is wrong with one node. `Group::fault_of` detects these.
 #[derive(Clone, Debug)]
 pub enum NodeFault {
     Frozen,

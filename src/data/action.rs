@@ -220,7 +220,7 @@ pub enum SqlRights {
     Learner,
 }
 
-/// What `drive` does for an [`ArchiveCommand`].
+/// What `drive` does for an `ArchiveCommand`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ArchiveAction {
     /// Changes the lab's settings. Each node comes with whether its command stays broken.

@@ -93,7 +93,7 @@ pub struct QuestionResults {
 /// A student's result in a lesson, over all attempts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LessonScore {
-    /// [`LessonResults::lesson`].
+    /// `LessonResults::lesson`.
     lesson: String,
     /// Whenever they were earned.
     points: u32,
@@ -220,7 +220,7 @@ impl Student {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct GradedHandIn {
     file: String,
-    /// [`LessonResults::lesson`]; None if the lesson is unknown.
+    /// `LessonResults::lesson`; None if the lesson is unknown.
     pub lesson: Option<String>,
     /// When its lab started, by the student's clock, in RFC 3339.
     started: String,

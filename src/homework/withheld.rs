@@ -12,7 +12,7 @@ use crate::{Flag, FlagKind, GradedHandIn, Grades, LessonResults, SkippedFile, St
 /// A student's grade in an assigned lesson that isn't certain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct WithheldGrade {
-    /// [`LessonResults::lesson`].
+    /// `LessonResults::lesson`.
     pub lesson: String,
     pub why: String,
 }

@@ -131,7 +131,7 @@ pub fn set_message_language(language: &str) -> String {
 /// How every control session starts. `synchronous_commit = local`: the lab's own statements never wait for a standby.
 /// `search_path` has nothing that a lesson's SQL can make: this role must call PostgreSQL's own functions. No `jit`, no
 /// parallel workers: the statements are small, and compiling them would cost more than running them. These aren't
-/// startup options, which would appear where [`LOADED_SETTINGS`] looks for the server's own.
+/// startup options, which would appear where `LOADED_SETTINGS` looks for the server's own.
 /// `transaction_timeout` exists from version 17 on.
 pub const SESSION: &str = "\
 SET synchronous_commit = local; SET statement_timeout = '60s'; SET lock_timeout = '5s'; \

@@ -32,7 +32,7 @@ const VERSION: u32 = 1;
 /// The JSON report.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Report {
-    /// [`VERSION`].
+    /// `VERSION`.
     pub report_version: u32,
     /// The program that wrote it.
     pub replab: String,

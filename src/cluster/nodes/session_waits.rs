@@ -6,7 +6,7 @@ use crate::Node;
 pub enum SessionWait {
     /// Its commit is waiting for a synchronous standby.
     Standby,
-    /// See [`BlockedSession::blocker`].
+    /// See `BlockedSession::blocker`.
     Lock { blocker: i32 },
 }
 

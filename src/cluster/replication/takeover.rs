@@ -43,7 +43,7 @@ impl Model<'_> {
         })
     }
 
-    /// Like [`Self::earlier_rule_risk`], for a standby's position in its last sample.
+    /// Like `earlier_rule_risk`, for a standby's position in its last sample.
     pub fn sampled_earlier_rule_risk(self, name: &NodeName) -> Option<String> {
         let standby = self.node(name).filter(|node| node.is_standby())?;
         self.earlier_rule_risk(name, standby.sample.as_ref()?.wal)

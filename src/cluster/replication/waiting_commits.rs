@@ -308,7 +308,7 @@ impl Model<'_> {
         waits
     }
 
-    /// Whether [`Self::long_waits`] finds any, at less cost for callers that ask often.
+    /// Whether `long_waits` finds any, at less cost for callers that ask often.
     pub fn has_long_waits(self) -> bool {
         let Some(server) = self.write_target_node() else {
             return false;

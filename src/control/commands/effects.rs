@@ -12,7 +12,7 @@ use replab_data::{NodeName, Stamp};
 use crate::commands::checks::is_streaming;
 use crate::commands::patroni;
 
-/// Whether [`Command::is_in_effect`] can recognise it.
+/// Whether [`is_in_effect`] can recognise it.
 pub fn has_observable_effect(command: &Command) -> bool {
     let command = command.split_group().1;
     let is_restart = matches!(

@@ -22,7 +22,7 @@ use crate::commands::shared_rows::table_name;
 use crate::commands::{archive, patroni};
 
 /// How to do it on servers of one's own, such as "on p: `iptables ...`". None if only a lab can do it, or if
-/// [`Command::by_hand`] says how.
+/// [`by_hand`](super::by_hand::by_hand) says how.
 pub fn example(command: &Command, model: Model) -> Option<String> {
     let (group, command) = command.split_group();
     let primary = match group {

@@ -70,7 +70,7 @@ impl Diagnoser<'_> {
     }
 }
 
-/// Keeps [`Model::wal_end_without_heartbeat`] up to date.
+/// Keeps [`Diagnoser::wal_end_without_heartbeat`] up to date.
 pub fn record_hold_up(model: &mut ModelMut) {
     let view = model.view();
     if !view.heartbeat || !view.only_heartbeat_is_written(None) || !Diagnoser(view).clients_state().is_held_up() {

@@ -8,7 +8,7 @@ use crate::text::shell_quote_if_needed;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DumpFile {
-    /// See [`DumpDirectory::path`].
+    /// See `DumpDirectory::path`.
     pub path: String,
     /// Whether it goes with its lab. It then is in a directory with the lab's name.
     pub is_temporary: bool,

@@ -1,4 +1,4 @@
-//! SQL for an [`Inspection`](replab_model::cluster::nodes::inspection::Inspection). It runs on the session that takes the
+//! SQL for an [`Inspection`](replab_data::nodes::inspection::Inspection). It runs on the session that takes the
 //! samples, so it must not wait for a lock.
 
 /// One row: the `waits` of the processes of replication, archiving and backups; the slots and WAL senders that have an

@@ -4,7 +4,7 @@ use replab_cluster::Fault;
 use replab_report::Report;
 
 use super::{
-    Harness, ROWS, Rate, WriterPlan, assert_standby_of, count, last_handover, last_rejoin, lost, name, quiesce,
+    Harness, ROWS, Rate, WriterPlan, assert_standby_of, count_ids, last_handover, last_rejoin, lost, name, quiesce,
     wait_for_writes,
 };
 use crate::support::journal::HasJournal as _;
@@ -185,7 +185,7 @@ async fn rejoin_counts_the_unreplayed_rows_of_a_delayed_standby(mut harness: Har
 
     let has: u64 = harness.psql("s1", ROWS).await.parse().unwrap();
     assert_eq!(
-        count(last_rejoin(harness.model()).discarded_rows.as_ref().unwrap()),
+        count_ids(last_rejoin(harness.model()).discarded_rows.as_ref().unwrap()),
         had - has
     );
     assert_eq!(harness.psql("s2", "SHOW recovery_min_apply_delay").await, "1h");
