@@ -447,7 +447,7 @@ async fn a_table_that_is_not_replicated_is_pointed_out() {
 }
 
 #[lab_test(extended, multi_thread)]
-async fn a_publication_of_inserts_is_told_from_one_that_sends_nothing() {
+async fn a_publication_of_only_inserts_has_its_own_finding() {
     let Some(mut harness) = two_primaries().await else {
         return;
     };
