@@ -40,7 +40,7 @@ async fn drills(bench: &mut Bench) -> Run<()> {
             bench.quiet().await;
 
             let mut lab = session::of_processes(dir.path(), &programs, lesson.topology, lesson.writer)?;
-            let measured = measure(&mut lab, lesson.script).await;
+            let measured = measure(&mut lab, lesson.script.into()).await;
             lab.close().await.map_err(|why| BenchError::from(why.to_string()))?;
 
             let (test_ms, restarts_ms) = measured?;

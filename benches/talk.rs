@@ -14,7 +14,7 @@ use replab_data::Stamp;
 use replab_lab::messages::Msg;
 use replab_lab::{Lab, update};
 use replab_lesson::playback::Playback;
-use replab_lesson::script::Script;
+use replab_lesson::script::ScriptFile;
 use replab_ui::{ColourMode, Shade, View};
 
 use crate::common::terminal::{FRAME_MS, SIZE, Terminal, think};
@@ -92,9 +92,9 @@ fn in_terminal(bench: &mut Bench, dir: &Path) -> Run<()> {
     Ok(())
 }
 
-fn parse(words: &str) -> Run<Script> {
+fn parse(words: &str) -> Run<ScriptFile> {
     let lesson = replab_scenario::parse("talk", &talk_file(words)).map_err(|why| why.to_string())?;
-    Ok(Script {
+    Ok(ScriptFile {
         interactive: true,
         ..lesson.script
     })

@@ -26,7 +26,6 @@ use replab_data::patroni::PatroniPlan;
 use replab_data::tone::Tone;
 use replab_drive::Context;
 use replab_lab::Lab;
-use replab_lesson::script::Script;
 use replab_pg::versions;
 use replab_relay::helper;
 use replab_report::Report;
@@ -360,7 +359,8 @@ async fn open_and_run_lab(common: &GlobalOptions, mut spec: LabSpec, mode: &RunM
     if let Some(from) = &mode.from
         && let Some(script) = &spec.script
     {
-        replab_scenario::step_to_start_at(script, from).map_err(|why| UsageError(format!("--from: {why}")))?;
+        replab_scenario::step_to_start_at(&script.clone().into(), from)
+            .map_err(|why| UsageError(format!("--from: {why}")))?;
     }
 
     let mut mode = mode.clone();
@@ -483,7 +483,7 @@ impl Launch<'_> {
         } = self;
         let major = versions::major_of(&runtime.postgres_version()).unwrap_or(POSTGRES);
         let lab_config = spec.to_lab_config(common, &info, major, mode);
-        let can_reload = !mode.headless && lab_config.script.as_ref().is_some_and(Script::accepts_revision);
+        let can_reload = !mode.headless && lab_config.script.as_ref().is_some_and(|script| !script.is_homework());
         let file = match spec.file.clone() {
             Some(file) if can_reload => Some(file.follow(common, major)),
             _ => None,

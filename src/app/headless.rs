@@ -296,7 +296,12 @@ impl<'a> ProgressPrinter<'a> {
         }
 
         if let Some(script) = lab.script() {
-            for (step, result) in script.steps.iter().zip(&script.results).skip(self.printed_steps) {
+            for (step, result) in script
+                .steps
+                .iter()
+                .zip(&script.playback.results)
+                .skip(self.printed_steps)
+            {
                 self.append_journal_entries(lab, result.after, &mut text);
                 if let Some(name) = &step.chapter {
                     text.push_str(&format!("\n== {name} ==\n"));
@@ -305,7 +310,7 @@ impl<'a> ProgressPrinter<'a> {
             }
         }
 
-        self.printed_steps = lab.script().map_or(0, |script| script.results.len());
+        self.printed_steps = lab.script().map_or(0, |script| script.playback.results.len());
         self.append_journal_entries(lab, lab.shared.journal.total_entries_written(), &mut text);
         for line in self.take_new_comparison_tables(lab) {
             text.push_str(&format!("{INDENT}{line}\n"));

@@ -9,7 +9,7 @@ use replab_cluster::work::readers::ReaderPlan;
 use replab_data::nodes::topology::Topology;
 use replab_data::work::writer::WriterPlan;
 use replab_lab::messages::LabConfig;
-use replab_lesson::script::{ScreenWait, Script};
+use replab_lesson::script::{ScreenWait, ScriptFile};
 use replab_runtime::dumps;
 use replab_runtime::hash::{FNV_BASIS, fnv};
 use replab_scenario::{Edition, LoadError, SHIPPED, Scenario};
@@ -27,8 +27,8 @@ pub(super) struct LabSpec {
     pub topology: Topology,
     pub needs: RuntimeNeeds,
     /// For a lesson whose steps depend on the PostgreSQL version: the script from each of these major versions on.
-    pub by_version: BTreeMap<u32, Script>,
-    pub script: Option<Script>,
+    pub by_version: BTreeMap<u32, ScriptFile>,
+    pub script: Option<ScriptFile>,
     /// None unless it is a lesson from a file.
     pub file: Option<LessonFile>,
     /// How long a text waits for its screen if nobody is reading it, at least.
@@ -153,7 +153,7 @@ impl LabSpec {
     }
 
     /// The lesson's edition for this PostgreSQL major version.
-    pub(super) fn script_for(&self, major: u32) -> Option<Script> {
+    pub(super) fn script_for(&self, major: u32) -> Option<ScriptFile> {
         let edition = self
             .by_version
             .range(..=major)
@@ -205,7 +205,7 @@ impl LabSpec {
 }
 
 /// Shuffles a drill's choices, so that the seed doesn't give the answer away. A class with one seed gets one order.
-fn shuffle_causes(script: &mut Script) {
+fn shuffle_causes(script: &mut ScriptFile) {
     let Some(drill) = &script.drill else { return };
     let order_seed = fnv(FNV_BASIS, format!("{} {}", drill.seed, script.title).as_bytes());
 
@@ -242,6 +242,8 @@ pub(super) fn draw_seed(common: &GlobalOptions, name: &str, student: Option<&str
 
 #[cfg(test)]
 mod tests {
+    use replab_lesson::script::Script;
+
     use super::*;
 
     #[test]
@@ -259,8 +261,9 @@ mod tests {
 
                 let question = played.question_at_step(played.goal_step_of_task(0) + 1).unwrap();
                 lucky_guesses += u32::from(question.answer as u64 + 1 == seed);
+                let mut played = Script::from(played);
                 played.restore_order_of_causes();
-                assert_eq!(played, original);
+                assert_eq!(played.file, original);
             }
         }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use replab_data::nodes::topology::Topology;
 use replab_data::work::writer::WriterPlan;
-use replab_lesson::script::Script;
+use replab_lesson::script::ScriptFile;
 use replab_scenario::{Edition, LoadError, Severity};
 use tokio::sync::mpsc;
 
@@ -29,7 +29,7 @@ pub(super) struct LessonFile {
 /// The file as it was saved.
 #[derive(Debug)]
 pub(super) struct SavedLesson {
-    pub script: Script,
+    pub script: ScriptFile,
     pub needs_new_lab: bool,
 }
 

@@ -106,7 +106,7 @@ pub(super) fn render_player_fragment(
 /// at once, and may be the answer to a question or the solution of a task.
 fn as_seen_by_a_reader(mut lab: Lab, at: Stamp, msg: Msg) -> Lab {
     lab.edit_lesson(|script| {
-        script.interactive = true;
+        script.file.interactive = true;
     });
     update(&mut lab, at, msg);
     lab

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use replab_data::escape_control_chars;
 use replab_data::text::count_with_noun;
 use replab_homework::SavedAttempt;
-use replab_lesson::script::{Bookmark, Script, StepKind};
+use replab_lesson::script::{Bookmark, Script, ScriptFile, StepKind};
 use replab_runtime::hash::{FNV_BASIS, fnv};
 use replab_scenario::course::{BUILT_IN, Course, CourseLesson};
 use serde::{Deserialize, Serialize};
@@ -111,7 +111,7 @@ impl CourseProgress {
     }
 
     /// The unfinished attempts at this lesson.
-    pub(super) fn bookmarks_of(&self, script: &Script, course: &Course) -> Vec<&SavedAttempt> {
+    pub(super) fn bookmarks_of(&self, script: &ScriptFile, course: &Course) -> Vec<&SavedAttempt> {
         let own_key = bookmark_key(script, course);
         let mut found = Vec::new();
         for (key, attempts) in &self.bookmarks {
@@ -121,7 +121,7 @@ impl CourseProgress {
     }
 
     /// Replaces or removes the bookmark of whoever is playing this lesson.
-    fn set_bookmark(&mut self, script: &Script, course: &Course, bookmark: Option<Bookmark>) {
+    fn set_bookmark(&mut self, script: &ScriptFile, course: &Course, bookmark: Option<Bookmark>) {
         let own_key = bookmark_key(script, course);
         for (key, attempts) in &mut self.bookmarks {
             attempts.retain(|saved| {
@@ -148,7 +148,7 @@ impl CourseProgress {
     }
 
     /// A seed for each variant of a drill that the learner hasn't met; none for another lesson.
-    fn seeds_of_new_variants(&self, script: &Script) -> Vec<u64> {
+    fn seeds_of_new_variants(&self, script: &ScriptFile) -> Vec<u64> {
         let met = self.variants_met.get(key_of(script));
         let variants = script.drill.iter().flat_map(|drill| &drill.variants);
         (1..)
@@ -160,12 +160,12 @@ impl CourseProgress {
 }
 
 /// What the file calls a lesson.
-fn key_of(script: &Script) -> &str {
+fn key_of(script: &ScriptFile) -> &str {
     replab_scenario::resolve_renamed_lesson(script.file_stem())
 }
 
 /// Outside a course, each week's homework may have the same file name, and a browser may rename a download.
-fn bookmark_key(script: &Script, course: &Course) -> String {
+fn bookmark_key(script: &ScriptFile, course: &Course) -> String {
     match course.lesson_of(&script.name) {
         Some(_) => key_of(script).to_owned(),
         None => format!("{TITLE_PREFIX}{}", script.title),
@@ -174,7 +174,7 @@ fn bookmark_key(script: &Script, course: &Course) -> String {
 
 /// Whether the attempt that is stored under `key` is one at this lesson. The teacher may have corrected a typo in the
 /// title since, but "Homework 2" is no correction of "Homework 1".
-fn belongs_to(saved: &SavedAttempt, key: &str, script: &Script, own_key: &str) -> bool {
+fn belongs_to(saved: &SavedAttempt, key: &str, script: &ScriptFile, own_key: &str) -> bool {
     let (Some(old_title), Some(title)) = (key.strip_prefix(TITLE_PREFIX), own_key.strip_prefix(TITLE_PREFIX)) else {
         return key == own_key;
     };
@@ -197,13 +197,13 @@ fn progress_dir(course: &Course) -> io::Result<PathBuf> {
 }
 
 /// The directory of the file that has this lesson's progress.
-fn progress_dir_of(script: &Script, course: &Course) -> io::Result<PathBuf> {
+fn progress_dir_of(script: &ScriptFile, course: &Course) -> io::Result<PathBuf> {
     let is_shared = course.extends_built_in && BUILT_IN.lesson_of(&script.name).is_some();
     progress_dir(if is_shared { &BUILT_IN } else { course })
 }
 
 /// The content of the file that has this lesson's progress; empty if it can't be read.
-pub(super) fn saved_progress_of(script: &Script, course: &Course) -> CourseProgress {
+pub(super) fn saved_progress_of(script: &ScriptFile, course: &Course) -> CourseProgress {
     let (saved, _) = load_or_warn(progress_dir_of(script, course));
     saved
 }
@@ -316,7 +316,7 @@ fn completion_from_script(script: &Script) -> LessonCompletion {
         .filter(|step| matches!(step.kind, StepKind::Ask(_)))
         .count();
     let done = jiff::Timestamp::now().to_string();
-    let hints = script.hints_taken;
+    let hints = script.playback.hints_taken;
     LessonCompletion {
         done,
         times: 0,
@@ -329,12 +329,12 @@ fn completion_from_script(script: &Script) -> LessonCompletion {
 }
 
 /// A lesson file outside a course is resumed only as homework, because its author wants to see it from the start.
-fn can_be_resumed(script: &Script, course: &Course) -> bool {
+fn can_be_resumed(script: &ScriptFile, course: &Course) -> bool {
     course.lesson_of(&script.name).is_some() || script.is_student_copy || script.hand_in.is_some()
 }
 
 /// The unfinished attempt that this play of a lesson can resume.
-pub(super) fn bookmark_to_resume(script: &Script, course: &Course) -> Option<Bookmark> {
+pub(super) fn bookmark_to_resume(script: &ScriptFile, course: &Course) -> Option<Bookmark> {
     if !can_be_resumed(script, course) {
         return None;
     }
@@ -346,8 +346,8 @@ pub(super) fn bookmark_to_resume(script: &Script, course: &Course) -> Option<Boo
 
 /// Only completed lessons of the course count: none that was aborted or had chapters skipped.
 fn counts_as_completed(script: &Script, course: &Course) -> bool {
-    script.skipped_texts.is_empty()
-        && script.results.len() == script.steps.len()
+    !script.has_skipped_texts()
+        && script.playback.results.len() == script.steps.len()
         && course.lesson_of(&script.name).is_some()
 }
 
@@ -368,12 +368,11 @@ mod tests {
             after: 0,
         };
 
-        Script {
-            at: 1,
-            results: vec![result],
-            interactive: true,
-            ..Script::new(name, "T", "S", steps)
-        }
+        let mut script = Script::from(ScriptFile::new(name, "T", "S", steps));
+        script.file.interactive = true;
+        script.playback.at = 1;
+        script.playback.results = vec![result];
+        script
     }
 
     #[test]
@@ -407,7 +406,7 @@ mod tests {
         let older = r#"{"replab_progress": 1, "lessons": {}, "left_at": {"01-first-steps": "Idle"}}"#;
         fs::write(dir.path().join(FILE), older).unwrap();
         let mut script = script("01-first-steps");
-        script.hand_in = Some(HandIn {
+        script.file.hand_in = Some(HandIn {
             name: "Ada".to_owned(),
             fingerprint: String::new(),
         });
@@ -434,7 +433,7 @@ mod tests {
             );
             replab_scenario::parse("hw.toml", &text).unwrap().script
         };
-        let played = lesson("Standbis 1", "Is it a backup?");
+        let played = Script::from(lesson("Standbis 1", "Is it a backup?"));
         let mut progress = CourseProgress::default();
         progress.set_bookmark(&played, &BUILT_IN, Some(played.bookmark("lab")));
 
@@ -495,14 +494,10 @@ mod tests {
     #[test]
     fn only_completed_course_lessons_count() {
         let own = script("mine.toml");
-        let broken = Script {
-            results: Vec::new(),
-            ..script("01-first-steps")
-        };
-        let skipped = Script {
-            skipped_texts: [0].into(),
-            ..script("01-first-steps")
-        };
+        let mut broken = script("01-first-steps");
+        broken.playback.results.clear();
+        let mut skipped = script("01-first-steps");
+        skipped.playback.skipped_texts.extend(skipped.step_id(0));
         let counts = |script: &Script| counts_as_completed(script, &replab_scenario::course::BUILT_IN);
         assert_eq!([&own, &broken, &skipped].map(counts), [false, false, false]);
         assert!(counts(&script("01-first-steps")));

@@ -262,7 +262,7 @@ impl LabSession {
     fn report_typing_in_turn(&mut self, at: Stamp) {
         let inputs = self.context.shell_activity.input_count();
         let has_typed = std::mem::replace(&mut self.shell_inputs, inputs) != inputs;
-        let is_first = |script: &Script| script.is_learners_turn() && !script.goal.has_learner_input;
+        let is_first = |script: &Script| script.is_learners_turn() && !script.playback.goal.has_learner_input;
         if has_typed && self.lab.script().is_some_and(is_first) {
             self.record_and_apply_message(at, Msg::ShellTyping);
         }
@@ -287,9 +287,9 @@ impl LabSession {
         };
 
         // What was typed before the task counts too, because it may have left a transaction open.
-        let has_begun_typing = activity.take_typing() && !script.goal.test.needs_request;
+        let has_begun_typing = activity.take_typing() && !script.playback.goal.test.needs_request;
         let busy_node = activity.busy_node();
-        if has_changed || busy_node != script.goal.test.busy_shell {
+        if has_changed || busy_node != script.playback.goal.test.busy_shell {
             self.record_and_apply_message(at, Msg::ShellActivity(busy_node));
         }
         if has_begun_typing {
@@ -597,7 +597,7 @@ impl LabSession {
                 Ok(path) => {
                     // Like a shell, a program with the servers' addresses may change the cluster unseen.
                     let lesson = self.lab.lesson();
-                    if lesson.is_some_and(|script| script.allows_detour() && !script.learner_acted) {
+                    if lesson.is_some_and(|script| script.allows_detour() && !script.playback.learner_acted) {
                         self.handle_message(Msg::ShellOpened);
                     }
                     let entries = self.lab.shared.journal.entries_since(0);

@@ -10,7 +10,7 @@ use pair::PairReporter;
 use replab_cluster::command::Command;
 use replab_data::{escape_control_chars, lock_ignoring_poison};
 use replab_lab::Lab;
-use replab_lesson::script::{Revision, Script};
+use replab_lesson::script::{Revision, Script, ScriptFile};
 use replab_pg::secret::Secret;
 use replab_recording::keyframes::Mark;
 use replab_scenario::course::Course;
@@ -121,7 +121,7 @@ impl Classroom {
     }
 
     /// Keeps the votes with their questions. `script` is the lesson after the revision.
-    pub(crate) fn follow_revision(&self, revision: &Revision, script: &Script) {
+    pub(crate) fn follow_revision(&self, revision: &Revision, script: &ScriptFile) {
         let state = lock_ignoring_poison(&self.0);
         lock_ignoring_poison(&state.audience).follow_revision(revision, script);
     }

@@ -314,8 +314,8 @@ impl LiveScreen<'_> {
     fn next_lesson_in_autoplay(&self) -> Option<String> {
         let view = &self.screen.view;
         let script = self.session.lab.script()?;
-        let has_finished = script.is_over() && script.results.iter().all(|result| result.ok);
-        let is_unattended = script.autoplay_since.is_some() && view.windows.is_empty() && self.past.is_none();
+        let has_finished = script.is_over() && script.playback.results.iter().all(|result| result.ok);
+        let is_unattended = script.playback.autoplay_since.is_some() && view.windows.is_empty() && self.past.is_none();
         if !has_finished || !is_unattended {
             return None;
         }

@@ -1,7 +1,7 @@
 //! Tells the teacher how a played lesson differs from theirs, what that has cost, and what to do about it.
 
 use replab_data::text::clip_chars;
-use replab_lesson::script::{Script, StepKind};
+use replab_lesson::script::{Script, ScriptFile, StepKind};
 
 use crate::lessons::Choice;
 use crate::pairing::{Outline, Pair, task_of_goal};
@@ -125,7 +125,7 @@ fn describe_difference(
     first_changed_step(script, &played.script).map(|(lesson, at)| describe_step(lesson, at))
 }
 
-fn describe_step(script: &Script, at: usize) -> String {
+fn describe_step(script: &ScriptFile, at: usize) -> String {
     let (what, named_after) = match script.steps[at].kind {
         StepKind::Goal { .. } => ("the goal or hints of", task_of_goal(script, at)),
         _ => ("the step", at),
@@ -156,5 +156,5 @@ fn is_uncertain_regrade(choice: &Choice, script: &Script, pair: &Pair, played: &
 }
 
 fn first_answer(script: &Script, question: usize) -> Option<usize> {
-    script.learner.steps.get(&question)?.first_answer
+    script.step_record(question)?.first_answer
 }

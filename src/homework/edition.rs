@@ -7,7 +7,7 @@ use replab_data::nodes::topology::Topology;
 use replab_data::passwords::without_passwords;
 use replab_data::work::writer::WriterPlan;
 use replab_lesson::condition::Metric;
-use replab_lesson::script::{Drill, Script, StepKind};
+use replab_lesson::script::{Drill, ScriptFile, StepKind};
 use replab_scenario::{Consent, Edition, LoadError, SHIPPED, Scenario, StudentCopy};
 
 use crate::pairing::{Outline, Pair, shared_words_percent};
@@ -105,13 +105,13 @@ impl LessonEdition {
     }
 
     /// Its scripts for all variants and all versions of PostgreSQL.
-    pub(crate) fn scripts(&self) -> impl Iterator<Item = &Script> {
+    pub(crate) fn scripts(&self) -> impl Iterator<Item = &ScriptFile> {
         let scenarios = once(&self.scenario).chain(&self.variants);
         scenarios.flat_map(|scenario| once(&scenario.script).chain(scenario.by_version.values()))
     }
 
     /// How much of its wording the other lesson has.
-    pub(crate) fn shared_words_percent(&self, other: &Script) -> usize {
+    pub(crate) fn shared_words_percent(&self, other: &ScriptFile) -> usize {
         let other = texts_of(other);
         let percentages = self
             .scripts()
@@ -120,9 +120,9 @@ impl LessonEdition {
     }
 
     /// Its script for the student's version of PostgreSQL, and for the variant that they drew.
-    pub(crate) fn script_for(&self, played: &ReplayedHandIn) -> &Script {
+    pub(crate) fn script_for(&self, played: &ReplayedHandIn) -> &ScriptFile {
         // The teacher may have renamed the variant since, so its fault counts for more than its name.
-        let likeness = |ours: &&Script| {
+        let likeness = |ours: &&ScriptFile| {
             let theirs = &played.script;
             Reverse([
                 !Outline::of(ours).pair_goals(&played.outline).is_empty(),
@@ -194,7 +194,7 @@ fn with_hidden_passwords(topology: &Topology) -> Topology {
 }
 
 /// What the screen gives away during each task.
-fn views_of_tasks(script: &Script) -> impl Iterator<Item = (&[Metric], [bool; 3])> {
+fn views_of_tasks(script: &ScriptFile) -> impl Iterator<Item = (&[Metric], [bool; 3])> {
     let tasks = script
         .steps
         .iter()
@@ -207,7 +207,7 @@ fn views_of_tasks(script: &Script) -> impl Iterator<Item = (&[Metric], [bool; 3]
     })
 }
 
-fn texts_of(script: &Script) -> String {
+fn texts_of(script: &ScriptFile) -> String {
     let mut texts = vec![script.title.clone()];
     for (_, step) in shared_steps(script) {
         match step.kind.clone() {
@@ -219,7 +219,7 @@ fn texts_of(script: &Script) -> String {
     texts.join(" ")
 }
 
-fn script_for_version(scenario: &Scenario, major: Option<u32>) -> &Script {
+fn script_for_version(scenario: &Scenario, major: Option<u32>) -> &ScriptFile {
     let Some(major) = major else {
         return &scenario.script;
     };
@@ -230,7 +230,7 @@ fn script_for_version(scenario: &Scenario, major: Option<u32>) -> &Script {
 }
 
 /// The right answer to the question that follows a drill's goal.
-fn cause_of(drill: &Script) -> Option<&str> {
+fn cause_of(drill: &ScriptFile) -> Option<&str> {
     let question = drill.question_at_step(drill.goal_step_of_task(0) + 1)?;
     Some(question.correct_choice())
 }
@@ -244,7 +244,7 @@ fn variant_editions(scenario: &Scenario) -> impl Iterator<Item = Edition> + use<
     })
 }
 
-fn points_of(script: &Script) -> impl Iterator<Item = Option<u32>> {
+fn points_of(script: &ScriptFile) -> impl Iterator<Item = Option<u32>> {
     let graded = script
         .steps
         .iter()

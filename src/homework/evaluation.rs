@@ -5,7 +5,7 @@
 //! trusted, because they can edit their copy.
 
 use replab_data::Stamp;
-use replab_lesson::script::{Script, Step, StepKind};
+use replab_lesson::script::{Script, ScriptFile, Step, StepKind};
 use replab_report::learner::LearnerReport;
 
 use crate::attempts::{GradedStep, Outcome};
@@ -47,20 +47,20 @@ impl EditionSummary {
     }
 }
 
-fn max_points_of(script: &Script) -> u32 {
-    LearnerReport::from_script(script, Stamp(0)).max_points
+fn max_points_of(script: &ScriptFile) -> u32 {
+    LearnerReport::from_script(&script.clone().into(), Stamp(0)).max_points
 }
 
 impl Choice<'_> {
     pub(crate) fn evaluate(&self, played: &ReplayedHandIn) -> Evaluation {
         let main = self.main.script_for(played);
-        let mut script = self.corrected(self.edition.script_for(played), main);
+        let mut script = Script::from(self.corrected(self.edition.script_for(played), main));
         let outline = Outline::of(&script);
         let mut pairs = outline.pair_questions(&played.outline);
         pairs.extend(self.edition.pair_goals(played));
         enter_results(&mut script, &pairs, played);
         let learner = LearnerReport {
-            hints: played.script.learner.steps.values().map(|step| step.hints).sum(),
+            hints: played.script.step_records().map(|(_, step)| step.hints).sum(),
             ..LearnerReport::from_script(&script, played.now)
         };
 
@@ -82,7 +82,7 @@ impl Choice<'_> {
                     step,
                     edition_step: at,
                     points,
-                    choice: script.learner.steps.get(&at).and_then(|record| record.first_answer),
+                    choice: script.step_record(at).and_then(|record| record.first_answer),
                     at: played.time_of(decision.at),
                     is_carried: decision.is_carried,
                     is_doubtful: pair.is_doubtful,
@@ -137,7 +137,7 @@ impl Choice<'_> {
     }
 
     /// A script of the chosen edition, with the teacher's corrections to the answers and points.
-    fn corrected(&self, original: &Script, main: &Script) -> Script {
+    fn corrected(&self, original: &ScriptFile, main: &ScriptFile) -> ScriptFile {
         let mut script = original.clone();
         if self.main.is_built_in() || std::ptr::eq(self.edition, self.main) {
             return script;
@@ -180,7 +180,7 @@ impl Choice<'_> {
 }
 
 /// Corrects the answers even of those questions whose other choices have changed too much to be paired.
-fn take_answers_by_text(script: &mut Script, main: &Script) {
+fn take_answers_by_text(script: &mut ScriptFile, main: &ScriptFile) {
     let keys: Vec<_> = (0..main.steps.len())
         .filter_map(|at| main.question_at_step(at))
         .collect();
@@ -199,21 +199,17 @@ fn take_answers_by_text(script: &mut Script, main: &Script) {
 }
 
 /// The answer to this question follows from the fault that was played, so no other edition can correct it.
-fn asks_for_cause(script: &Script, question: usize) -> bool {
+fn asks_for_cause(script: &ScriptFile, question: usize) -> bool {
     let previous = script.steps[..question].last();
     script.drill.is_some() && previous.is_some_and(|step| matches!(step.kind, StepKind::Goal { .. }))
 }
 
 fn enter_results(script: &mut Script, pairs: &[Pair], played: &ReplayedHandIn) {
-    let record = &played.script.learner;
-    script.learner = record.clone();
+    let result_of = |pair: &Pair| pair.translate(played.script.step_record_until(pair.theirs, played.now));
+    script.learner = played.script.learner.clone();
     script.learner.attempt = None;
-    script.learner.steps.clear();
-    for pair in pairs {
-        let result = pair.translate(record.of_step(pair.theirs, played.now));
-        script.learner.steps.insert(pair.ours, result);
-    }
+    script.set_step_records(pairs.iter().map(|pair| (pair.ours, result_of(pair))));
 
-    script.drill.clone_from(&played.script.drill);
-    script.hand_in = Some(played.hand_in.clone());
+    script.file.drill.clone_from(&played.script.drill);
+    script.file.hand_in = Some(played.hand_in.clone());
 }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use replab_cluster::decisions::step_record::StepRecord;
-use replab_lesson::script::{Script, Step, StepKind};
+use replab_lesson::script::{ScriptFile, Step, StepKind};
 use serde::{Deserialize, Serialize};
 
 use crate::steps::shared_steps;
@@ -54,7 +54,7 @@ pub(super) struct Pair {
 impl Pair {
     /// Whether both the question's text and its answer differ, so that it probably asks something else. Another
     /// article doesn't make another text.
-    pub(crate) fn asks_something_else(&self, ours: &Script, theirs: &Script) -> bool {
+    pub(crate) fn asks_something_else(&self, ours: &ScriptFile, theirs: &ScriptFile) -> bool {
         let questions = ours
             .question_at_step(self.ours)
             .zip(theirs.question_at_step(self.theirs));
@@ -91,13 +91,13 @@ pub(super) fn shared_words_percent(one: &str, other: &str) -> usize {
 }
 
 /// The index of the task that has its goal at this step.
-pub(super) fn task_of_goal(script: &Script, goal: usize) -> usize {
+pub(super) fn task_of_goal(script: &ScriptFile, goal: usize) -> usize {
     let is_task = |step: &Step| matches!(step.kind, StepKind::Task(_));
     script.steps[..goal].iter().rposition(is_task).unwrap_or(goal)
 }
 
 impl Outline {
-    pub(crate) fn of(script: &Script) -> Self {
+    pub(crate) fn of(script: &ScriptFile) -> Self {
         let mut outline = Self::default();
         let mut actions_before = 0;
         for (at, step) in shared_steps(script) {
@@ -123,7 +123,7 @@ impl Outline {
     }
 
     /// The outline as a progress file has it, with all its goals unidentified.
-    pub(crate) fn for_storage(script: &Script) -> Self {
+    pub(crate) fn for_storage(script: &ScriptFile) -> Self {
         let mut outline = Self::of(script);
         for goal in &mut outline.goals {
             goal.task = None;
@@ -132,7 +132,7 @@ impl Outline {
     }
 
     /// Completes those goals of a stored outline that this lesson has too, and updates any digests from 02284adf.
-    pub(crate) fn identify_goals(&mut self, script: &Script) {
+    pub(crate) fn identify_goals(&mut self, script: &ScriptFile) {
         let known = Self::of(script)
             .goals
             .into_iter()

@@ -10,7 +10,7 @@ use replab_data::work::writer::WriterPlan;
 use replab_data::{Stamp, escape_control_chars};
 use replab_lab::Lab;
 use replab_lab::messages::{LabConfig, Msg};
-use replab_lesson::script::{HandIn, Script};
+use replab_lesson::script::{HandIn, ScreenWait, Script};
 use replab_recording::{Entry, Header, PasswordMask, ReadError, Reader, RecordingError};
 use sha2::{Digest as _, Sha256};
 
@@ -212,23 +212,23 @@ impl Replay {
             if self.work_began.is_none() && script.learner.has_work() {
                 self.work_began = Some(at);
             }
-            self.reached_goals.extend(script.last_held_goal);
+            let held_goal = script.playback.last_held_goal.and_then(|id| script.step_index(id));
+            self.reached_goals.extend(held_goal);
             if is_carried {
                 self.reached_goals.extend(goals_solved_by_learner(script));
             }
-            for (step, record) in &script.learner.steps {
+            for (step, record) in script.step_records() {
                 if record.has_outcome() {
-                    self.decisions.entry(*step).or_insert(Decision { at, is_carried });
+                    self.decisions.entry(step).or_insert(Decision { at, is_carried });
                 }
             }
         }
         Ok(())
     }
 
-    /// Keeps only what the lesson's file and the command line gave: progress or results in the first message don't
-    /// count.
+    /// Checks that the first message is that of a hand-in, and turns off the options that homework can't have.
     fn open(&mut self, mut config: LabConfig) -> Result<LabConfig, ReplayError> {
-        let Some(given) = config.script.take().filter(|script| script.hand_in.is_some()) else {
+        let Some(given) = config.script.as_mut().filter(|script| script.hand_in.is_some()) else {
             return Err(ReplayError::PlainRecording);
         };
 
@@ -238,14 +238,9 @@ impl Replay {
 
         self.identity.update(&config.lab);
         self.writer = config.writer.clone();
-        config.script = Some(Script {
-            interactive: given.interactive,
-            limits_learner_sql: given.limits_learner_sql,
-            is_student_copy: given.is_student_copy,
-            drill: given.drill,
-            hand_in: given.hand_in,
-            ..Script::new(&given.name, &given.title, &given.summary, given.steps)
-        });
+        given.has_presenter = false;
+        given.has_consent = false;
+        given.screen_wait = ScreenWait::None;
         Ok(config)
     }
 
@@ -294,8 +289,8 @@ impl Replay {
 }
 
 fn goals_solved_by_learner(script: &Script) -> impl Iterator<Item = usize> {
-    let records = script.learner.steps.iter();
-    records.filter_map(|(step, record)| (record.solved_by == Some(Solver::Learner)).then_some(*step))
+    let records = script.step_records();
+    records.filter_map(|(step, record)| (record.solved_by == Some(Solver::Learner)).then_some(step))
 }
 
 /// A typed name as one short line without control characters.

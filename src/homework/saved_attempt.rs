@@ -1,6 +1,6 @@
 //! A bookmark as the progress file stores it. It can still be resumed after the lesson has been corrected.
 
-use replab_lesson::script::{Bookmark, SavedResult, Script};
+use replab_lesson::script::{Bookmark, SavedResult, ScriptFile};
 use replab_scenario::SHIPPED;
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +19,7 @@ pub struct SavedAttempt {
 
 impl SavedAttempt {
     /// `script` is the lesson that the bookmark was made in, if that is known.
-    pub fn new(bookmark: Bookmark, script: Option<&Script>) -> Self {
+    pub fn new(bookmark: Bookmark, script: Option<&ScriptFile>) -> Self {
         Self {
             bookmark,
             outline: script.map(Outline::for_storage),
@@ -27,7 +27,7 @@ impl SavedAttempt {
     }
 
     /// Whether this lesson has the same questions and tasks as the one that was played, whatever its title is now.
-    pub fn has_work_of(&self, script: &Script) -> bool {
+    pub fn has_work_of(&self, script: &ScriptFile) -> bool {
         let Some(played) = self.played_outline(script) else {
             return false;
         };
@@ -38,7 +38,7 @@ impl SavedAttempt {
 
     /// The stored outline, in which the goals of this lesson and of its released editions are identified. Any other
     /// goal may be from a copy that the student has made easier.
-    fn played_outline(&self, script: &Script) -> Option<Outline> {
+    fn played_outline(&self, script: &ScriptFile) -> Option<Outline> {
         let mut played = self.outline.clone()?;
         played.identify_goals(script);
         if played.has_unidentified_goal() {
@@ -54,7 +54,7 @@ impl SavedAttempt {
     /// The bookmark for today's version of the lesson. A changed question loses its result, and so does a changed task
     /// unless it was played in a released edition. The lesson resumes before those, except in self-study with a built-in
     /// lesson. None if there is nothing that this student can resume.
-    pub fn bookmark_for(&self, script: &Script) -> Option<Bookmark> {
+    pub fn bookmark_for(&self, script: &ScriptFile) -> Option<Bookmark> {
         if !self.bookmark.fits(script) || !self.bookmark.has_work() {
             return None;
         }
@@ -104,7 +104,7 @@ impl SavedAttempt {
     }
 
     /// Without an outline, a result finds its step by name. A hand-in is only resumed if that works for all results.
-    fn bookmark_by_names(&self, script: &Script) -> Option<Bookmark> {
+    fn bookmark_by_names(&self, script: &ScriptFile) -> Option<Bookmark> {
         let mut bookmark = self.bookmark.clone();
         // All goals have the same name, so the results are matched in order.
         let mut next_step = 0;

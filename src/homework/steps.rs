@@ -4,11 +4,11 @@ use replab_cluster::command::Command;
 use replab_data::goal_query::GoalQuery;
 use replab_data::sql::{TokenKind, tokens};
 use replab_lesson::condition::Condition;
-use replab_lesson::script::{Script, Step, StepKind};
+use replab_lesson::script::{ScriptFile, Step, StepKind};
 
 /// The steps that a lesson shares with its student's copy, with their indexes. Recipes are left out: they come with the
 /// program.
-pub(super) fn shared_steps(script: &Script) -> impl Iterator<Item = (usize, &Step)> {
+pub(super) fn shared_steps(script: &ScriptFile) -> impl Iterator<Item = (usize, &Step)> {
     script.steps.iter().enumerate().filter(|(_, step)| {
         let is_recipe = step.is_recipe() && matches!(step.kind, StepKind::Say(_));
         !step.is_solution && !is_recipe
@@ -16,7 +16,7 @@ pub(super) fn shared_steps(script: &Script) -> impl Iterator<Item = (usize, &Ste
 }
 
 /// The first step that differs between two lessons: ours, or theirs if ours has ended.
-pub(super) fn first_changed_step<'a>(ours: &'a Script, theirs: &'a Script) -> Option<(&'a Script, usize)> {
+pub(super) fn first_changed_step<'a>(ours: &'a ScriptFile, theirs: &'a ScriptFile) -> Option<(&'a ScriptFile, usize)> {
     let mut their_steps = shared_steps(theirs);
     for (at, step) in shared_steps(ours) {
         if !their_steps.next().is_some_and(|(_, other)| is_same_step(step, other)) {

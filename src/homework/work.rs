@@ -4,7 +4,7 @@
 use replab_data::experiment::Experiment;
 use replab_data::goal_query::GoalQuery;
 use replab_lesson::condition::Condition;
-use replab_lesson::script::{FaultTest, Script, Step, StepKind};
+use replab_lesson::script::{FaultTest, ScriptFile, Step, StepKind};
 use replab_recording::migration;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
@@ -41,12 +41,12 @@ pub(super) struct Work {
 
 impl Work {
     /// The work of one of this lesson's steps.
-    pub(crate) fn of(step: &Step, script: &Script) -> Self {
+    pub(crate) fn of(step: &Step, script: &ScriptFile) -> Self {
         Self::as_written(&normalized(step), script)
     }
 
     /// The same with the step's layout, as 02284adf hashed it.
-    pub(crate) fn as_written(step: &Step, script: &Script) -> Self {
+    pub(crate) fn as_written(step: &Step, script: &ScriptFile) -> Self {
         let mut step = step.clone();
         remove_wording(&mut step);
         remove_timeouts(&mut step, script.drill.is_some());
@@ -103,19 +103,19 @@ impl Work {
 }
 
 /// The steps that aren't texts, with their indexes.
-fn working_steps(script: &Script) -> impl Iterator<Item = (usize, &Step)> {
+fn working_steps(script: &ScriptFile) -> impl Iterator<Item = (usize, &Step)> {
     shared_steps(script).filter(|(_, step)| !step.is_text())
 }
 
 /// The index of our first step that does something else in their lesson.
-pub(super) fn first_changed_work(ours: &Script, theirs: &Script) -> Option<usize> {
+pub(super) fn first_changed_work(ours: &ScriptFile, theirs: &ScriptFile) -> Option<usize> {
     let mut their_work = working_steps(theirs).map(|(_, step)| Work::of(step, theirs));
     let (at, _) = working_steps(ours).find(|(_, step)| their_work.next() != Some(Work::of(step, ours)))?;
     Some(at)
 }
 
 /// The work that is done until the answer to this question is shown.
-pub(super) fn work_until_answer(script: &Script, question: usize) -> Vec<Work> {
+pub(super) fn work_until_answer(script: &ScriptFile, question: usize) -> Vec<Work> {
     let steps = shared_steps(script).map(|(_, step)| step);
     steps
         .take_while(|step| step.revealed_question_index() != Some(question))
@@ -125,7 +125,7 @@ pub(super) fn work_until_answer(script: &Script, question: usize) -> Vec<Work> {
 }
 
 /// The index of each goal, with a hash of the work up to and including it.
-pub(super) fn goal_digests(script: &Script, work_of: fn(&Step, &Script) -> Work) -> Vec<(usize, String)> {
+pub(super) fn goal_digests(script: &ScriptFile, work_of: fn(&Step, &ScriptFile) -> Work) -> Vec<(usize, String)> {
     let mut digests = Vec::new();
     let mut hasher = Sha256::new();
     for (at, step) in working_steps(script) {

@@ -24,7 +24,7 @@ use replab_data::work::write_ids::{Ack, IdRange};
 use replab_data::work::writer::{WriterPlan, WriterPulse};
 use replab_data::{NodeName, OpId, Stamp, WriteId};
 use replab_lesson::playback::Playback;
-use replab_lesson::script::{Bookmark, Revision, Script};
+use replab_lesson::script::{Bookmark, Revision, ScriptFile};
 use serde::{Deserialize, Serialize};
 
 /// What the first message says about the lab.
@@ -39,7 +39,7 @@ pub struct LabConfig {
     /// The cluster to create.
     pub topology: Topology,
     /// The lesson to play, if any.
-    pub script: Option<Script>,
+    pub script: Option<ScriptFile>,
     /// Whether actions are refused (`--read-only`).
     pub read_only: bool,
     /// The writer's first plan.

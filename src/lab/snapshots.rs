@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use replab_cluster::Shared;
 use replab_data::nodes::sql_result::SqlResult;
 use replab_lesson::condition::{Condition, Metric};
-use replab_lesson::script::{Script, Step, StepProgress, TextMoment};
+use replab_lesson::script::{LessonStatement, Script, Step, StepProgress, TextMoment};
 
 use crate::Lab;
 
@@ -34,25 +34,25 @@ impl Lab {
     #[must_use]
     pub fn snapshot_at_lesson_step(&self, step: usize) -> Self {
         let mut lab = self.clone();
-        let Some(script) = lab.lesson.as_mut().filter(|lesson| !lesson.is_suspended) else {
+        let Some(script) = lab.lesson.as_mut().filter(|lesson| !lesson.playback.is_suspended) else {
             return lab;
         };
         let Shared { now, ops, journal, .. } = &mut lab.cluster.shared;
 
         let asks = script.question_at_step(step).is_some();
         // If the text was skipped, the next actions have already started. They could reveal the answer.
-        let was_passed = script.at > step;
-        script.at = step;
-        script.reread = None;
-        script.jump = None;
-        script.interactive = true;
-        script.hints = 0;
-        if let Some(result) = script.results.get(step) {
+        let was_passed = script.playback.at > step;
+        script.playback.at = step;
+        script.playback.reread = None;
+        script.playback.jump = None;
+        script.file.interactive = true;
+        script.playback.hints = 0;
+        if let Some(result) = script.playback.results.get(step) {
             journal.truncate(result.after);
         }
 
-        script.results.truncate(step);
-        script.progress = if asks {
+        script.playback.results.truncate(step);
+        script.playback.progress = if asks {
             StepProgress::Asking(*now)
         } else {
             StepProgress::Reading(*now)
@@ -65,11 +65,8 @@ impl Lab {
     /// The lab with the text of this moment on the screen. It must be the lab from the moment's time.
     #[must_use]
     pub fn snapshot_at_moment(&self, moment: &TextMoment) -> Self {
-        // A later revision may have renumbered the step, and texts that nobody read can share their time.
-        let moments = self.script().into_iter().flat_map(|script| &script.text_moments);
-        let of_same_time = moments.filter(|own| own.since == moment.since);
-        let own = of_same_time.max_by_key(|own| own.step == moment.step);
-        own.map_or_else(|| self.clone(), |own| self.snapshot_at_lesson_step(own.step))
+        let step = self.script().and_then(|script| script.step_index(moment.step));
+        step.map_or_else(|| self.clone(), |step| self.snapshot_at_lesson_step(step))
     }
 
     /// The screen for going back to an earlier text: the `earlier` lab from that text's time, with the present lesson.
@@ -80,15 +77,20 @@ impl Lab {
             return self.clone();
         };
 
-        // Since then, a rebuild may have run the statements again, and a revision may have renumbered their steps.
-        let step = script.steps_behind_shown_text().start;
-        let statements = earlier.script().map(Script::statements_before_shown_text);
-        script.statements = statements.unwrap_or_default().to_vec();
-        for statement in &mut script.statements {
-            statement.step = step;
-        }
-
-        script.has_earlier_screen = true;
+        // Since then, a rebuild may have run the statements again, and a revision may have replaced their steps.
+        let step = script.step_id(script.steps_behind_shown_text().start);
+        let statements = earlier
+            .script()
+            .into_iter()
+            .flat_map(Script::statements_before_shown_text);
+        let move_to_step = |statement: &LessonStatement| {
+            Some(LessonStatement {
+                step: step?,
+                ..statement.clone()
+            })
+        };
+        script.playback.statements = statements.filter_map(move_to_step).collect();
+        script.playback.has_earlier_screen = true;
         earlier.set_lesson(Some(script));
         earlier
     }
@@ -131,15 +133,21 @@ impl Lab {
         sql_results.retain(|_, result| !shows_secret(result));
         sql.take_if(|(_, result)| shows_secret(result));
 
-        if let Some(script) = lab.lesson.as_mut().filter(|lesson| !lesson.is_suspended) {
-            script.transcript.clear();
+        if let Some(script) = lab.lesson.as_mut().filter(|lesson| !lesson.playback.is_suspended) {
+            script.playback.transcript.clear();
             script
+                .playback
                 .statements
                 .retain(|statement| !is_secret(statement.sql.text.as_str()));
-            script.last_error.take_if(|text| is_secret(text));
-            script.goal.feedback.take_if(|text| is_secret(text));
-            script.goal.test.failure.take_if(|failure| is_secret(&failure.text));
-            for result in &mut script.results {
+            script.playback.last_error.take_if(|text| is_secret(text));
+            script.playback.goal.feedback.take_if(|text| is_secret(text));
+            script
+                .playback
+                .goal
+                .test
+                .failure
+                .take_if(|failure| is_secret(&failure.text));
+            for result in &mut script.playback.results {
                 for text in [&mut result.detail, &mut result.wording] {
                     if is_secret(text) {
                         text.clear();

@@ -107,7 +107,7 @@ impl<'a> LabModel<'a> {
 
     /// The lesson, if it is playing.
     pub fn script(self) -> Option<&'a Script> {
-        self.lesson.filter(|lesson| !lesson.is_suspended)
+        self.lesson.filter(|lesson| !lesson.playback.is_suspended)
     }
 
     /// Entry `n`, or the nearest one that may be seen: a lesson's task or question may hide what was done for it.

@@ -165,7 +165,7 @@ fn dispatch(lab: &mut Lab, msg: Msg, submitted: &mut Option<Submitted>) -> Vec<E
 
 /// Sets the lab up as its first message says, and starts bring-up.
 fn open(lab: &mut Lab, config: LabConfig) -> Vec<Effect> {
-    lab.set_lesson(config.script);
+    lab.set_lesson(config.script.map(Script::from));
     let shared = &mut lab.shared;
     shared.old_rules = config.old_rules.unwrap_or_default();
     shared.lab = config.lab;
@@ -192,8 +192,8 @@ fn pass_to_lesson(lab: &mut Lab, msg: Msg) -> Vec<Effect> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "`dispatch` lists all messages")]
     match msg {
         Msg::Resume(bookmark) => playing::resume_at_bookmark(lesson, cluster, &bookmark),
-        Msg::Queried(run, answer) if !lesson.is_suspended => playing::on_goal_answer(lesson, now, run, answer),
-        Msg::WatchRead(asked_at, read) if !lesson.is_suspended => {
+        Msg::Queried(run, answer) if !lesson.playback.is_suspended => playing::on_goal_answer(lesson, now, run, answer),
+        Msg::WatchRead(asked_at, read) if !lesson.playback.is_suspended => {
             playing::on_watch_read(lesson, cluster, asked_at, &read);
         }
         Msg::ShellOpened => playing::on_shell_opened(lesson),

@@ -39,7 +39,7 @@
 //!
 //! - Playback depends only on the messages and their timestamps, so a recording replays without servers.
 //! - The position changes only by a `Decision`, which a replay takes from its recording (`following`), or by a revision.
-//! - `Script::results` has one entry for each step that has ended, in step order.
+//! - `PlaybackState::results` has one entry for each step that has ended, in step order.
 //! - A check isn't evaluated until every responding node has a sample that was taken entirely after the step started.
 //!   It waits for those samples for at most two seconds, or longer on an overloaded machine.
 //!
@@ -113,7 +113,7 @@ struct LessonRunner<'a> {
 impl<'a> LessonRunner<'a> {
     /// None if the learner has left the lesson.
     fn if_playing(script: &'a mut Script, cluster: &'a mut Cluster) -> Option<Self> {
-        (!script.is_suspended).then_some(Self {
+        (!script.playback.is_suspended).then_some(Self {
             script,
             cluster,
             effects: Vec::new(),
@@ -127,7 +127,7 @@ impl<'a> LessonRunner<'a> {
 
     /// The current step. The lesson must not be over.
     fn current_step(&self) -> &Step {
-        &self.script.steps[self.script.at]
+        &self.script.steps[self.script.playback.at]
     }
 
     fn now(&self) -> Stamp {
@@ -135,7 +135,7 @@ impl<'a> LessonRunner<'a> {
     }
 
     fn step_started_at(&self) -> Stamp {
-        self.script.progress.started_at().unwrap_or(self.now())
+        self.script.playback.progress.started_at().unwrap_or(self.now())
     }
 
     fn log_to_journal(&mut self, tone: Tone, text: impl Into<String>) {
@@ -146,16 +146,16 @@ impl<'a> LessonRunner<'a> {
 
     fn play_until_blocked(&mut self) {
         let now = self.now();
-        self.script.started_at.get_or_insert(now);
+        self.script.playback.started_at.get_or_insert(now);
         while !self.script.is_over() {
-            if self.script.outdated.is_some() {
+            if self.script.playback.outdated.is_some() {
                 return;
             }
 
             self.script.record_chapter(now);
-            if self.script.scenes.len() < self.script.chapter_starts.len() {
+            if self.script.playback.scenes.len() < self.script.playback.chapter_starts.len() {
                 let scene = self.cluster.cluster_summary();
-                self.script.scenes.push(scene);
+                self.script.playback.scenes.push(scene);
             }
             if self.is_ahead_of_recording() || !self.try_complete_step() {
                 return;
@@ -170,12 +170,12 @@ impl<'a> LessonRunner<'a> {
 
     /// Plays the current step as far as it goes now. Returns whether the lesson has moved.
     fn try_complete_step(&mut self) -> bool {
-        if let StepProgress::Refreshing { detail, wording, .. } = self.script.progress.clone() {
+        if let StepProgress::Refreshing { detail, wording, .. } = self.script.playback.progress.clone() {
             return self.poll_refreshing_text(detail, wording);
         }
 
-        let commands_done = self.script.progress.command_or_attempt_index();
-        let is_watching = matches!(self.script.progress, StepProgress::Watching { .. });
+        let commands_done = self.script.playback.progress.command_or_attempt_index();
+        let is_watching = matches!(self.script.playback.progress, StepProgress::Watching { .. });
         if self.current_step().is_solution && !self.is_left_to_the_learner() {
             self.script.record_given_away();
         }
@@ -201,7 +201,9 @@ impl<'a> LessonRunner<'a> {
             }
             StepKind::Together(commands) if commands_done == 0 => self.run_commands(&commands),
             StepKind::Do(_) | StepKind::Together(_) => self.on_action_succeeded(String::new()),
-            StepKind::Expect { .. } if self.script.has_given_up => self.finish_step(true, "not checked".to_owned()),
+            StepKind::Expect { .. } if self.script.playback.has_given_up => {
+                self.finish_step(true, "not checked".to_owned())
+            }
             StepKind::Sql(query) => self.poll_query_step(&query),
             StepKind::Wait { condition, within_ms } => self.poll_check_step(condition, within_ms, 0),
             StepKind::Expect {
@@ -215,7 +217,7 @@ impl<'a> LessonRunner<'a> {
 
     /// Lets the current step wait in this state. Returns false, since the lesson hasn't moved.
     fn keep_step_waiting(&mut self, progress: StepProgress) -> bool {
-        self.script.progress = progress;
+        self.script.playback.progress = progress;
         false
     }
 
@@ -240,7 +242,7 @@ impl<'a> LessonRunner<'a> {
             wording: user_summary,
             ..StepResult::default()
         };
-        let step = self.script.at;
+        let step = self.script.playback.at;
         if self.decide(Decision::StepEnded { step, ok }).is_some() {
             self.end_step(result);
         } else {
@@ -274,22 +276,24 @@ impl<'a> LessonRunner<'a> {
         }
 
         if self.has_step_failed() {
-            self.script.mistake = None;
+            self.script.playback.mistake = None;
         }
         if result.ok && self.current_step().is_text() {
-            self.begin_text_screen(self.script.at);
+            self.begin_text_screen(self.script.playback.at);
         }
 
         let script = &mut *self.script;
-        script.results.push(result);
-        if !script.is_fast_forwarding() {
-            script.skipped_texts.remove(&script.at);
+        script.playback.results.push(result);
+        if !script.is_fast_forwarding()
+            && let Some(id) = script.current_step_id()
+        {
+            script.playback.skipped_texts.remove(&id);
         }
-        script.go_to(script.at + 1);
-        script.furthest = script.furthest.max(script.at);
+        script.go_to(script.playback.at + 1);
+        script.playback.furthest = script.playback.furthest.max(script.playback.at);
         if !script.is_fast_forwarding() {
-            script.jump = None;
-            script.last_error = None;
+            script.playback.jump = None;
+            script.playback.last_error = None;
         }
     }
 
@@ -307,7 +311,7 @@ impl<'a> LessonRunner<'a> {
     /// Ends the lesson, because its next texts would be wrong. It continues for a learner who has given up a task: they
     /// know that, and get the remaining questions.
     fn end_lesson_early(&mut self) -> bool {
-        if !self.script.has_given_up && self.decide(Decision::LessonStopped).is_some() {
+        if !self.script.playback.has_given_up && self.decide(Decision::LessonStopped).is_some() {
             self.stop_lesson();
         }
         true
@@ -316,8 +320,8 @@ impl<'a> LessonRunner<'a> {
     fn stop_lesson(&mut self) {
         let script = &mut *self.script;
         let steps = script.steps.len();
-        script.at = steps;
-        script.jump = None;
+        script.playback.at = steps;
+        script.playback.jump = None;
         if let Some(step) = script.fatal_step_index().map(|at| at + 1) {
             let text = format!(
                 "the lesson stops here, at step {step} of {steps}, because the remaining text would \

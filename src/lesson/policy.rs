@@ -20,7 +20,7 @@ pub fn update_policy(lesson: Option<&mut Script>, shared: &mut Shared) {
 
 fn policy_of(lesson: &Script) -> LessonPolicy {
     let disclosure = lesson.disclosure();
-    let test = &lesson.goal.test;
+    let test = &lesson.playback.goal.test;
     let is_testing = test.running.is_some() && test.result.is_none();
 
     // This much also applies while the learner has left the lesson for the sandbox.
@@ -40,7 +40,7 @@ fn policy_of(lesson: &Script) -> LessonPolicy {
         hidden_entries: lesson.hidden_journal_entries(),
         ..LessonPolicy::default()
     };
-    if lesson.is_suspended {
+    if lesson.playback.is_suspended {
         return lasting;
     }
 
@@ -50,7 +50,7 @@ fn policy_of(lesson: &Script) -> LessonPolicy {
         expected_session: expected.and_then(|command| command.sql()?.session.clone()),
         is_retrying_statement: lesson.is_retrying(),
         is_about_own_row: lesson.is_about_own_row(),
-        action_started_at: lesson.action_started_at,
+        action_started_at: lesson.playback.action_started_at,
         disclosure,
         ..lasting
     }
@@ -58,8 +58,8 @@ fn policy_of(lesson: &Script) -> LessonPolicy {
 
 fn allowed_commands(lesson: &Script, disclosure: Disclosure) -> AllowedCommands {
     // In homework, leaving the lesson doesn't lift a task's restriction.
-    let applies = !lesson.is_suspended || lesson.hand_in.is_some();
-    let is_learners_attempt = lesson.is_interactive() && !lesson.showing_solution;
+    let applies = !lesson.playback.is_suspended || lesson.hand_in.is_some();
+    let is_learners_attempt = lesson.is_interactive() && !lesson.playback.showing_solution;
     let is_shell_only = lesson.current_step().is_some_and(|step| step.shell_only);
 
     if !(applies && is_learners_attempt && is_shell_only) {

@@ -121,7 +121,7 @@ impl RecordingIndex {
         index.valid_len = reader.offset();
         index.drifted_at = lab.shared.drifted_at;
         // After a rebuild, the same text appears again.
-        let moments = lab.lesson().map_or(&[][..], |script| &script.text_moments);
+        let moments = lab.lesson().map_or(&[][..], |script| &script.playback.text_moments);
         let repetitions = moments.chunk_by(|a, b| a.step == b.step);
         index.texts = repetitions.filter_map(<[_]>::last).copied().collect();
         Ok((index, lab))
@@ -197,7 +197,7 @@ impl RecordingIndex {
         self.entries_seen = lab.shared.journal.total_entries_written();
 
         if let Some(script) = lab.script() {
-            for (step, at) in script.chapter_starts.iter().skip(self.chapters_seen) {
+            for (step, at) in script.playback.chapter_starts.iter().skip(self.chapters_seen) {
                 if let Some((number, name)) = script.chapter_of(*step) {
                     self.marks.push(Mark {
                         at: *at,
@@ -206,7 +206,7 @@ impl RecordingIndex {
                     });
                 }
             }
-            self.chapters_seen = script.chapter_starts.len();
+            self.chapters_seen = script.playback.chapter_starts.len();
         }
 
         self.marks[known..].sort_by_key(|mark| mark.at);
@@ -318,7 +318,7 @@ impl RecordingPlayer {
         source: &dyn RecordingSource,
     ) -> Result<Option<Lab>, String> {
         let script = self.lab.script();
-        let Some(moment) = script.and_then(|script| script.moment_of_text(script.reread?)) else {
+        let Some(moment) = script.and_then(|script| script.moment_of_text(script.playback.reread?)) else {
             return Ok(None);
         };
 

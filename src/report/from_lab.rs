@@ -222,7 +222,7 @@ fn sum_transactions(groups: &[Report]) -> Option<TransactionsReport> {
 }
 
 fn step_reports(script: &Script) -> Vec<StepReport> {
-    let finished_steps = script.steps.iter().zip(&script.results).enumerate();
+    let finished_steps = script.steps.iter().zip(&script.playback.results).enumerate();
     let reports = finished_steps.map(|(index, (step, result))| StepReport {
         name: script.reported_step_name(index).to_owned(),
         kind: step.kind_name().to_owned(),

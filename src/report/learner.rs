@@ -126,7 +126,7 @@ impl LearnerReport {
         let mut tasks = Vec::new();
         for (at, step) in script.steps.iter().enumerate() {
             if let StepKind::Ask(question) = &step.kind {
-                let record = learner.of_step(at, now);
+                let record = script.step_record_until(at, now);
                 let right = record.first_answer == Some(question.answer) && !record.is_given_away;
                 questions.push(QuestionReport {
                     question: step.name.clone(),
@@ -139,7 +139,7 @@ impl LearnerReport {
                     effort: Effort::new(record, step.points, right),
                 });
             } else if matches!(step.kind, StepKind::Task(_)) {
-                let record = learner.of_step(script.goal_step_of_task(at), now);
+                let record = script.step_record_until(script.goal_step_of_task(at), now);
                 tasks.push(TaskReport {
                     task: step.name.clone(),
                     solved_by: record.solved_by,
@@ -163,7 +163,7 @@ impl LearnerReport {
             name: script.hand_in.as_ref().map(|hand_in| hand_in.name.clone()),
             finished: learner.finished_at.is_some() || learner.has_reached_last_text,
             ms: learner.finished_at.unwrap_or(now).0 / 1_000,
-            hints: learner.steps.values().map(|record| record.hints).sum(),
+            hints: script.step_records().map(|(_, record)| record.hints).sum(),
             points,
             max_points,
             questions,

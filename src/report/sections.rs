@@ -302,9 +302,10 @@ fn takeaways_section(script: &Script) -> ReportSection {
 
 fn chapters_section(script: &Script) -> ReportSection {
     let rows = script
+        .playback
         .chapter_starts
         .iter()
-        .zip(&script.scenes)
+        .zip(&script.playback.scenes)
         .map(|((step, began), scene)| {
             let name = script.chapter_of(*step).map_or("", |(_, name)| name);
             ReportRow::plain([name, &format_stamp(*began), scene])
@@ -340,7 +341,7 @@ fn questions_section(script: &Script) -> ReportSection {
     let revealed = script
         .steps
         .iter()
-        .take(script.results.len())
+        .take(script.playback.results.len())
         .filter_map(Step::revealed_question_index);
 
     section(

@@ -7,7 +7,7 @@ use replab_cluster::command::SettingContext;
 use replab_data::nodes::topology::Topology;
 use replab_data::settings::is_setting_allowed;
 use replab_data::work::writer::{Rate, WriterPlan};
-use replab_lesson::script::{Drill, Script, Step};
+use replab_lesson::script::{Drill, ScriptFile, Step};
 
 use crate::drill::{self, TaskAdditions};
 use crate::edition::{self, Edition};
@@ -154,10 +154,10 @@ fn read_lesson(
     let mut scripts = BTreeMap::new();
     for (major, mut steps) in drawn.by_major {
         closing.append_to(&mut steps);
-        let script = Script {
+        let script = ScriptFile {
             is_student_copy,
             drill: drill.clone(),
-            ..Script::new(name, &title, &summary, steps)
+            ..ScriptFile::new(name, &title, &summary, steps)
         };
         scripts.insert(major, script);
     }

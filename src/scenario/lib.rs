@@ -9,7 +9,7 @@ use std::path::Path;
 use replab_cluster::command::closest_spelling;
 use replab_data::nodes::topology::Topology;
 use replab_data::work::writer::WriterPlan;
-use replab_lesson::script::Script;
+use replab_lesson::script::ScriptFile;
 
 mod characters;
 mod cluster;
@@ -48,7 +48,7 @@ pub use student_copy::StudentCopy;
 /// A lesson, ready to open a lab with.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Scenario {
-    pub script: Script,
+    pub script: ScriptFile,
     /// The cluster it plays on.
     pub topology: Topology,
     /// The writer's first plan.
@@ -60,7 +60,7 @@ pub struct Scenario {
     /// The oldest major version of PostgreSQL that it works with.
     pub requires: Option<u32>,
     /// If the steps depend on the version of PostgreSQL: the script from each of these major versions on.
-    pub by_version: BTreeMap<u32, Script>,
+    pub by_version: BTreeMap<u32, ScriptFile>,
     /// How many built-in solutions its tasks have; in a drill, those of the drawn variant.
     pub solutions: u32,
     /// Whether it sends SQL of its own, in any version or solution.

@@ -1,10 +1,10 @@
 //! Compares two versions of a lesson, to find where each step has moved.
 
-use replab_lesson::script::{Revision, Script, Step};
+use replab_lesson::script::{Revision, Script, ScriptFile, Step};
 use similar::{Algorithm, DiffTag, capture_diff_slices};
 
 /// The revision that turns the lesson that is playing into the `saved` one. None if nothing has changed.
-pub fn revision_between(playing: &Script, saved: &Script, needs_new_lab: bool) -> Option<Revision> {
+pub fn revision_between(playing: &Script, saved: &ScriptFile, needs_new_lab: bool) -> Option<Revision> {
     let is_same = playing.steps == saved.steps && playing.title == saved.title && playing.summary == saved.summary;
     if is_same && needs_new_lab == playing.needs_new_lab() {
         return None;

@@ -22,7 +22,7 @@ pub fn step_to_start_at(script: &Script, wanted: &str) -> Result<usize, String> 
 }
 
 fn find_text(script: &Script, number: usize) -> Result<usize, String> {
-    let (_, total) = script.page_number_and_total();
+    let total = script.text_count();
     let mut texts = (0..script.steps.len()).filter(|at| script.steps[*at].is_text());
     let found = number.checked_sub(1).and_then(|index| texts.nth(index));
     found.ok_or_else(|| format!("there is no text {number}; the lesson has {total}"))

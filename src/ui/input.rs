@@ -92,7 +92,7 @@ impl View {
             KeyInput::Key(key) if self.windows.is_empty() => Some(key),
             _ => None,
         };
-        let is_rereading = lab.script().is_some_and(|script| script.reread.is_some());
+        let is_rereading = lab.script().is_some_and(|script| script.playback.reread.is_some());
         match &self.past {
             Some(past) if let Some(seek) = key.and_then(|key| past::seek_for_key(key, past)) => self.seek(lab, seek),
             Some(past) if past.live => self.navigate_past(lab, input, key, "viewing the past: t returns to now"),

@@ -1,6 +1,6 @@
 //! Which lesson `N` opens.
 
-use replab_lesson::script::Script;
+use replab_lesson::script::{Script, ScriptFile};
 use replab_scenario::course::{BUILT_IN, Course};
 
 use crate::View;
@@ -24,7 +24,7 @@ pub enum NextLesson {
 
 impl NextLesson {
     /// The lesson after this one in a course. The core path leads to the drills, if the course has any.
-    pub fn in_course(course: &Course, script: &Script, on_core_path: bool) -> Self {
+    pub fn in_course(course: &Course, script: &ScriptFile, on_core_path: bool) -> Self {
         // A learner who has continued to the drills has left the core path.
         let on_core_path = on_core_path && course.is_core_lesson(&script.name);
         match course.next_after(&script.name, on_core_path) {

@@ -34,7 +34,7 @@ impl SavedProgress {
                 describe_resuming(script, step)
             ),
             Self::Incomplete => {
-                let first = *script.skipped_texts.first()?;
+                let first = script.first_skipped_text()?;
                 let name = match script.chapter_of(first) {
                     Some((_, chapter)) => format!("in \"{chapter}\""),
                     None => "at the beginning".to_owned(),

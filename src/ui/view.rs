@@ -428,7 +428,8 @@ impl View {
     /// text whose screen is unknown has none either, because the live cluster could contradict it.
     pub(super) fn hides_panels(&self, model: LabModel) -> bool {
         let script = model.script();
-        let lacks_screen = script.is_some_and(|script| script.reread.is_some() && !script.has_earlier_screen);
+        let lacks_screen =
+            script.is_some_and(|script| script.playback.reread.is_some() && !script.playback.has_earlier_screen);
         self.has_lesson(model) && (lacks_screen || model.shared.disclosure().hides_panels)
     }
 
@@ -508,7 +509,7 @@ impl View {
         let model = lab.group_at(self.group);
 
         self.drop_outdated_toast(model);
-        self.shows_earlier_text = model.script().is_some_and(|script| script.reread.is_some());
+        self.shows_earlier_text = model.script().is_some_and(|script| script.playback.reread.is_some());
 
         let text = model.script().and_then(Script::displayed_text_index);
         let is_new_text = std::mem::replace(&mut self.shown_text_step, text) != text;
@@ -526,7 +527,7 @@ impl View {
             self.focus_what_lesson_mentions(lab);
         }
 
-        let step = model.script().map(|script| script.at);
+        let step = model.script().map(|script| script.playback.at);
         if std::mem::replace(&mut self.last_frame_step, step) != step {
             self.is_node_chosen = false;
         }

@@ -13,7 +13,7 @@ use replab_data::tone::Tone;
 use replab_exam::report::render_exam_report;
 use replab_exam::{ExamReport, TrialReport};
 use replab_lab::Lab;
-use replab_lesson::script::{QuizQuestion, Script, Step, StepKind, StepResult};
+use replab_lesson::script::{QuizQuestion, Script, ScriptFile, Step, StepKind, StepResult};
 use replab_report::chaos::{ActionReport, ChaosReport, RoundReport};
 use replab_report::{EXTENSIONS, Report, ReportFormat};
 use roxmltree::{Document, Node, ParsingOptions};
@@ -58,14 +58,14 @@ fn model(text: &str) -> Lab {
         ),
         step("the rest", StepKind::Pause(1_000)),
     ];
-    let mut script = Script::new("07-lesson", "A lesson", "What one sees", steps);
+    let mut script = Script::from(ScriptFile::new("07-lesson", "A lesson", "What one sees", steps));
     let evidence = format!("state(s1) = frozen: is only running after 5003 ms; s1 logged last: LOG {text}");
-    script.results = vec![
+    script.playback.results = vec![
         result(true, 0, ""),
         result(true, 12, "acked > 0: is 48203"),
         result(false, 5_003, &evidence),
     ];
-    script.at = 4;
+    script.playback.at = 4;
     model.set_lesson(Some(script));
     model.groups[0].fault_log = vec![FaultSpan {
         kind: "down".into(),
@@ -544,8 +544,8 @@ fn a_lessons_own_prose_is_rendered() {
     };
 
     model.edit_lesson(|script| {
-        script.summary = "What *one* sees".into();
-        script.steps[0] = step("**s1** will be `killed_now` & <b>gone</b>", StepKind::Ask(question));
+        script.file.summary = "What *one* sees".into();
+        script.file.steps[0] = step("**s1** will be `killed_now` & <b>gone</b>", StepKind::Ask(question));
     });
 
     let page = text(ReportFormat::Html, &model);

@@ -6,7 +6,7 @@ use std::process::Output;
 use replab_cluster::command::CommandOrigin;
 use replab_data::nodes::topology::Topology;
 use replab_data::work::writer::WriterPlan;
-use replab_lesson::script::{Script, StepKind};
+use replab_lesson::script::{ScriptFile, StepKind};
 use replab_recording::RecordingIndex;
 
 use crate::support::browser::{Browser, has_chromium};
@@ -124,7 +124,7 @@ async fn watch_for(harness: &mut Harness, ms: u64) {
         .await;
 }
 
-fn conditions(script: &Script) -> Vec<String> {
+fn conditions(script: &ScriptFile) -> Vec<String> {
     let all = script
         .steps
         .iter()
@@ -178,7 +178,7 @@ async fn a_draft_waits_for_the_blocked_commit_and_checks_the_loss() {
     let script = script.await.unwrap();
 
     let position = |name: &str| script.steps.iter().position(|step| step.name.contains(name)).unwrap();
-    let between = &script.results[position("VALUES (1)")..position("thaw s1")];
+    let between = &script.playback.results[position("VALUES (1)")..position("thaw s1")];
     assert!(
         between.iter().map(|result| result.ms).sum::<u64>() >= 3_000,
         "{between:?}"

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use replab_lab::messages::Msg;
 use replab_lab::{Lab, update};
-use replab_lesson::script::{Script, Step, StepKind};
+use replab_lesson::script::{ScriptFile, Step, StepKind};
 use replab_recording::read_header;
 use replab_report::Report;
 use replab_scenario::course::BUILT_IN;
@@ -36,10 +36,13 @@ fn recordings_for_the_manual_get_todays_texts() {
 
         let (copy, end) = with_texts_of(&today, &recording);
         let played = end.lesson().unwrap();
-        let kinds = |script: &Script| -> Vec<_> { script.steps.iter().map(|step| step.kind.clone()).collect() };
+        let kinds = |script: &ScriptFile| -> Vec<_> { script.steps.iter().map(|step| step.kind.clone()).collect() };
         assert!(kinds(played) == kinds(&today), "{lesson} has kept its old texts");
         if !played.is_over() || !Report::from_lab(&end).is_success() {
-            outdated.push((lesson, played.results.iter().find(|result| !result.ok).cloned()));
+            outdated.push((
+                lesson,
+                played.playback.results.iter().find(|result| !result.ok).cloned(),
+            ));
         }
         fs::write(dir.join(file), copy).unwrap();
     }
@@ -49,7 +52,7 @@ fn recordings_for_the_manual_get_todays_texts() {
 }
 
 /// Returns the new recording, and the lab at its end.
-fn with_texts_of(today: &Script, recording: &[u8]) -> (Vec<u8>, Lab) {
+fn with_texts_of(today: &ScriptFile, recording: &[u8]) -> (Vec<u8>, Lab) {
     let (mut header, _) = read_header(recording).unwrap();
     header.title = Some(today.title.clone());
 

@@ -36,7 +36,8 @@ fn labs_at(name: &str, is_wanted: impl Fn(&Step) -> bool) -> Vec<Lab> {
 
     for at in (0..today.len()).filter(|at| is_wanted(&today[*at])) {
         let has_begun = |script: &Script| {
-            script.started_at.is_some() && actions_before(&script.steps, script.at) >= actions_before(&today, at)
+            script.playback.started_at.is_some()
+                && actions_before(&script.steps, script.playback.at) >= actions_before(&today, at)
         };
         let mut links = lab.shared.links.clone();
         while !lab.script().is_some_and(has_begun) {
@@ -49,8 +50,8 @@ fn labs_at(name: &str, is_wanted: impl Fn(&Step) -> bool) -> Vec<Lab> {
         // The step's own command has started already.
         seen.shared.links = links;
         seen.edit_lesson(|script| {
-            script.steps.clone_from(&today);
-            script.results.resize(
+            script.file.steps.clone_from(&today);
+            script.playback.results.resize(
                 at,
                 StepResult {
                     ok: true,
@@ -75,7 +76,7 @@ fn every_turn_shows_its_real_command_on_the_usual_screen() {
         for mut lab in labs_at(name, |step| step.by_learner) {
             turns += 1;
             let now = lab.shared.now;
-            lab.edit_lesson(|script| script.progress = StepProgress::AwaitingLearner(now));
+            lab.edit_lesson(|script| script.playback.progress = StepProgress::AwaitingLearner(now));
             let drawn = picture(&lab, &view(), (80, 24));
             if !shows_real_command(&lab, &drawn) || drawn.contains("lines more") {
                 wrong.push(format!("{name}:\n{drawn}"));
@@ -234,8 +235,8 @@ fn recipes_and_the_key_for_the_others_are_seen_whole() {
             if at + 1 == script.steps.len() {
                 // The last one stays above the result, which takes a line more.
                 lab.edit_lesson(|script| {
-                    script.results.push(script.results[0].clone());
-                    script.at += 1;
+                    script.playback.results.push(script.playback.results[0].clone());
+                    script.playback.at += 1;
                 });
             }
 
@@ -316,10 +317,10 @@ fn a_teacher_names_recipes_and_writes_others() {
 fn the_screen_names_the_cause_of_an_incident_only_after_a_hint() {
     let mut lab = labs_at("41-commits-hang", |step| step.kind_name() == "task").remove(0);
     lab.edit_lesson(|script| {
-        script.at = script.steps.iter().position(|step| step.kind_name() == "goal").unwrap();
+        script.playback.at = script.steps.iter().position(|step| step.kind_name() == "goal").unwrap();
     });
     for (hints, is_named) in [(0, false), (1, true)] {
-        lab.edit_lesson(|script| script.hints = hints);
+        lab.edit_lesson(|script| script.playback.hints = hints);
         let drawn = picture(&lab, &view(), (250, 70));
         assert_eq!(drawn.contains("called"), is_named, "{drawn}");
     }
@@ -401,12 +402,12 @@ fn patronis_switchover_is_not_the_learners_mistake() {
 
         if !script.interactive {
             lab.edit_lesson(|script| {
-                script.interactive = true;
-                script.learner_acted = true;
-                script.progress = replab_lesson::script::StepProgress::AwaitingLearner(now);
+                script.file.interactive = true;
+                script.playback.learner_acted = true;
+                script.playback.progress = replab_lesson::script::StepProgress::AwaitingLearner(now);
             });
         }
-        assert_eq!(lab.script().unwrap().mistake, None);
+        assert_eq!(lab.script().unwrap().playback.mistake, None);
         has_seen_stop |= lab.first_group().nodes.iter().any(replab_cluster::Node::is_down);
     }
     assert!(has_seen_stop);

@@ -1,12 +1,13 @@
 //! Drills without servers: their files, what the screen hides, student's copies, and the variants of the built-in ones.
 
+use crate::support::models::interactive;
 use replab_cluster::command::CommandOrigin;
-use replab_cluster::decisions::step_record::Solver;
+use replab_cluster::decisions::step_record::{Solver, StepRecord};
 use replab_cluster::journal::EntryKind;
 use replab_data::tone::Tone;
 use replab_lab::messages::Msg;
 use replab_lesson::playback::Playback;
-use replab_lesson::script::{Script, Step, StepKind};
+use replab_lesson::script::{Script, ScriptFile, Step, StepKind};
 use replab_scenario::{Consent, Edition, SHIPPED, StudentCopy};
 use replab_ui::input::keys::{Intent, Key};
 
@@ -52,7 +53,7 @@ fn file(steps: &str) -> String {
     format!("title = \"T\"\nsummary = \"S\"\n{steps}")
 }
 
-fn script_for(text: &str, seed: u64) -> Script {
+fn script_for(text: &str, seed: u64) -> ScriptFile {
     let edition = Edition {
         seed,
         ..Edition::default()
@@ -132,14 +133,17 @@ fn panels_stay_hidden_until_why_is_asked_as_a_hint() {
     };
     lab.msg(Msg::Command(why.clone(), CommandOrigin::User));
     assert_eq!(shows_panels(&lab), [true, true]);
-    assert_eq!(lab.model.script().unwrap().hints_taken, 2);
+    assert_eq!(lab.model.script().unwrap().playback.hints_taken, 2);
 }
 
 #[test]
 fn the_shells_dont_give_the_broken_node_away() {
     let mut lab = Lab::live(STEPS, true);
-    let mut script = script_for(SHIPPED.iter().find(|(name, _)| name.starts_with("73")).unwrap().1, 4);
-    (script.interactive, script.at) = (true, script.goal_step_of_task(0));
+    let mut script = interactive(script_for(
+        SHIPPED.iter().find(|(name, _)| name.starts_with("73")).unwrap().1,
+        4,
+    ));
+    script.playback.at = script.goal_step_of_task(0);
     lab.model.set_lesson(Some(script));
     assert!(lab.script().has_open_task());
     assert_eq!(lab.script().shells_of_step(lab.model.first_group().state()), []);
@@ -185,13 +189,17 @@ fn the_debrief_compares_the_learners_repair_with_the_shortest() {
     let text = SHIPPED.iter().find(|(name, _)| name.starts_with("72")).unwrap().1;
     // Only the fourth variant needs a rebuild.
     let pictures = [3, 4].map(|seed| {
-        let mut script = script_for(text, seed);
+        let mut script = Script::from(script_for(text, seed));
         let goal = script.goal_step_of_task(0);
-        script.learner.steps.entry(goal).or_default().solved_by = Some(Solver::Learner);
-        script.costs.restarts = 2;
-        script.costs.rebuilds = 1;
-        script.costs.failed_tests = 3;
-        script.costs.downtime_us = 4_000_000;
+        let solved = StepRecord {
+            solved_by: Some(Solver::Learner),
+            ..StepRecord::default()
+        };
+        script.set_step_record(goal, solved);
+        script.playback.costs.restarts = 2;
+        script.playback.costs.rebuilds = 1;
+        script.playback.costs.failed_tests = 3;
+        script.playback.costs.downtime_us = 4_000_000;
         picture(&crate::readable::reads(&script, goal + 4), &view(), (80, 24))
     });
     insta::assert_snapshot!(pictures.join("\n"));

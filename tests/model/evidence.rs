@@ -62,9 +62,10 @@ fn expected_texts(lab: &Lab, script: &Script, at: usize) -> Vec<String> {
 
     let previous_text = script.steps[..at].iter().rposition(Step::is_text);
     if let Some(entry) = script
+        .playback
         .transcript
         .last()
-        .filter(|entry| Some(entry.step) > previous_text)
+        .filter(|entry| script.step_index(entry.step) > previous_text)
     {
         expected.push(format!("{}$ {:.12}", entry.node, entry.script));
     }
@@ -164,7 +165,7 @@ fn check_screens_by_hand(name: &str, stops: &[(usize, Lab)]) -> Vec<String> {
                 && highlights.iter().all(is_about_node);
             let is_work = script.is_learners_turn() || script.steps[*at].kind_name() == "task";
             lab.edit_lesson(|script| {
-                script.transcript.clear();
+                script.playback.transcript.clear();
                 script.learner.shells = view.terminals.all.len();
             });
 
@@ -225,7 +226,7 @@ fn a_jump_shows_no_goal_of_a_task_that_it_passes() {
         to: lab.script().unwrap().steps.len() - 1,
         reset: Some(Vec::new()),
     };
-    lab.edit_lesson(|script| script.jump = Some(jump));
+    lab.edit_lesson(|script| script.playback.jump = Some(jump));
     let screen = picture(&lab, &view(), SMALL);
     assert!(!screen.contains("○ "), "{screen}");
 }
@@ -234,7 +235,7 @@ fn a_jump_shows_no_goal_of_a_task_that_it_passes() {
 fn feedback_has_no_raw_backticks() {
     let mut lab = stop_at(&read_along("08-sync-blocks"), |step| step.kind_name() == "task");
     lab.edit_lesson(|script| {
-        script.goal.feedback = Some("Press `B` now".to_owned());
+        script.playback.goal.feedback = Some("Press `B` now".to_owned());
     });
     let screen = picture(&lab, &view(), SMALL);
     assert!(screen.contains("Press B now"), "{screen}");
@@ -280,9 +281,9 @@ fn the_output_of_a_printed_command_is_shown_where_it_is_discussed() {
         for (at, step) in script.steps.iter().enumerate() {
             if let StepKind::Say(text) | StepKind::Observe(text) = &step.kind {
                 for line in ShellLine::all_in(text) {
-                    let mut typed = script.transcript.iter();
+                    let mut typed = script.playback.transcript.iter();
                     assert!(
-                        typed.any(|entry| entry.step == at + 1 && entry.script == line.script),
+                        typed.any(|entry| script.step_index(entry.step) == Some(at + 1) && entry.script == line.script),
                         "{text}"
                     );
                 }
@@ -341,10 +342,10 @@ fn large_text_keeps_the_highlighted_panel() {
 fn the_right_answer_is_green_after_a_wrong_one() {
     let mut lab = stop_at(&read_along("01-first-steps"), |step| step.kind_name() == "reveal");
     let script = lab.script().unwrap();
-    let asked_at = script.steps[script.at].revealed_question_index().unwrap();
+    let asked_at = script.steps[script.playback.at].revealed_question_index().unwrap();
     let question = script.question_at_step(asked_at).unwrap().clone();
     let wrong_choice = (question.answer + 1) % question.choices.len();
-    lab.edit_lesson(|script| script.answers.insert(asked_at, wrong_choice));
+    lab.edit_lesson(|script| script.set_answer(asked_at, wrong_choice));
 
     let view = view();
     let (buffer, _) = render_and_report(&lab, &view);

@@ -3,14 +3,14 @@
 use replab_cluster::command::{Command, ShellLine};
 use replab_control::commands::by_hand::by_hand;
 use replab_lab::Lab;
-use replab_lesson::script::{Script, Step, StepKind};
+use replab_lesson::script::{ScriptFile, Step, StepKind};
 use replab_scenario::course::BUILT_IN;
 use replab_scenario::released;
 
 use crate::read_along::read_along;
 use crate::screens::{picture, view};
 
-fn scripts() -> Vec<Script> {
+fn scripts() -> Vec<ScriptFile> {
     let lessons: Vec<_> = BUILT_IN.lessons_in(&BUILT_IN.stages[0]).collect();
     let load = |source| replab_scenario::load(source).unwrap().script;
     lessons.iter().map(|lesson| load(&lesson.source)).collect()
@@ -114,14 +114,14 @@ fn five_skills_are_shown_once_and_are_needed_in_the_end() {
 
 #[test]
 fn the_stage_is_short_and_cites_lessons_by_their_titles() {
-    let words_of = |scripts: &[Script]| -> Vec<String> {
+    let words_of = |scripts: &[ScriptFile]| -> Vec<String> {
         let texts: Vec<String> = scripts.iter().flat_map(|script| &script.steps).map(narration).collect();
         texts.join(" ").split_whitespace().map(str::to_lowercase).collect()
     };
     let earlier_stage = [
         "01", "02", "03", "05", "06", "07", "08", "09", "11", "28", "31", "32", "51",
     ];
-    let earlier: Vec<Script> = released::lessons()
+    let earlier: Vec<ScriptFile> = released::lessons()
         .iter()
         .filter(|lesson| lesson.release == "6d6c0c47" && earlier_stage.contains(&&lesson.name[..2]))
         .map(|lesson| replab_scenario::parse(&lesson.name, &lesson.text).unwrap().script)

@@ -116,7 +116,7 @@ fn old_recordings_reach_the_same_final_state() {
         );
         let script = end.script().unwrap();
         assert!(
-            script.results.len() == script.steps.len() && script.results.iter().all(|step| step.ok),
+            script.playback.results.len() == script.steps.len() && script.playback.results.iter().all(|step| step.ok),
             "{name}"
         );
         assert_eq!(

@@ -1,5 +1,6 @@
 //! What a lesson text highlights stays visible: it is marked, never covered, and has priority when space is short.
 
+use crate::support::models::waiting_at;
 use insta::assert_snapshot;
 use replab_cluster::journal::{Actor, EntryKind};
 use replab_data::nodes::topology::Topology;
@@ -8,7 +9,7 @@ use replab_data::work::writer::WriterPlan;
 use replab_lab::Lab;
 use replab_lab::messages::{LabConfig, Msg};
 use replab_lesson::playback::Playback;
-use replab_lesson::script::{Script, Step, StepKind, StepProgress};
+use replab_lesson::script::{Script, ScriptFile, Step, StepKind, StepProgress};
 use replab_ui::input::keys::{Key, KeyInput};
 use replab_ui::{Glyphs, View};
 
@@ -20,12 +21,7 @@ use crate::support::models::{self, log, name};
 fn text(words: &str, at: &[&str]) -> Script {
     let mut step = Step::new("say", StepKind::Say(words.into()));
     step.highlights = at.iter().map(|spot| spot.parse().unwrap()).collect();
-    Script {
-        steps: vec![step],
-        interactive: true,
-        progress: StepProgress::Reading(models::at(190.0)),
-        ..Script::default()
-    }
+    waiting_at(vec![step], 0, StepProgress::Reading(models::at(190.0)))
 }
 
 fn reads(mut model: Lab, words: &str, at: &[&str]) -> Lab {
@@ -125,7 +121,7 @@ fn screen_shows_the_highlighted_group() {
         runtime: "fake".into(),
         source: String::new(),
         topology: Topology::with_primaries(3, 0),
-        script: Some(Script {
+        script: Some(ScriptFile {
             interactive: true,
             ..script
         }),
@@ -175,13 +171,7 @@ fn large_print_shows_the_essentials() {
     let steps = vec![observe(), action("kill p"), counts, action("verify"), observe()];
     let reported = |model: &mut Lab, at: usize| {
         let progress = StepProgress::Reading(model.shared.now);
-        model.set_lesson(Some(Script {
-            at,
-            progress,
-            steps: steps.clone(),
-            interactive: true,
-            ..Script::default()
-        }));
+        model.set_lesson(Some(waiting_at(steps.clone(), at, progress)));
 
         let drawn = picture(
             model,
@@ -237,8 +227,8 @@ fn large_print_prefers_the_loss() {
     let mut model = models::promoted();
     model.groups[0].verification.as_mut().unwrap().unread.clear();
     let mut script = text("", &[]);
-    script.steps[0].kind = StepKind::Observe("# Afterwards".into());
-    script.steps[0].show = ["acked", "lost"].map(|metric| metric.parse().unwrap()).into();
+    script.file.steps[0].kind = StepKind::Observe("# Afterwards".into());
+    script.file.steps[0].show = ["acked", "lost"].map(|metric| metric.parse().unwrap()).into();
     model.set_lesson(Some(script));
     let drawn = picture(
         &model,
@@ -287,11 +277,11 @@ fn lesson_shows_one_panel() {
     ];
     for size in SIZES {
         let mut model = reads(models::frozen(), "One.", &["slots"]);
-        let more = [text("Two.", &[]), text("Three.", &["waiting"])].map(|mut script| script.steps.remove(0));
-        model.edit_lesson(|script| script.steps.extend(more));
+        let more = [text("Two.", &[]), text("Three.", &["waiting"])].map(|mut script| script.file.steps.remove(0));
+        model.edit_lesson(|script| script.file.steps.extend(more));
         let mut view = view();
         let mut shown = |at: usize, keys: &[Key]| {
-            model.edit_lesson(|script| script.at = at);
+            model.edit_lesson(|script| script.playback.at = at);
             view.sync_with_lesson(&model);
             for key in keys {
                 drop(view.handle_input(&model, KeyInput::Key(*key)));

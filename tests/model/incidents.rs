@@ -31,7 +31,7 @@ fn findings(lab: &Lab) -> BTreeSet<String> {
 
 fn has_reached_task(lab: &Lab) -> bool {
     lab.script().is_some_and(|script| {
-        let mut reached = script.steps.iter().take(script.at + 1);
+        let mut reached = script.steps.iter().take(script.playback.at + 1);
         reached.any(|step| matches!(step.kind, StepKind::Task(_)))
     })
 }
@@ -139,7 +139,7 @@ fn the_header_of_an_incident_names_no_cause() {
         let mut cause_in_header = |interactive| {
             lab.edit_lesson(|script| {
                 let task = script.steps.iter().position(|step| step.hides_journal).unwrap();
-                (script.interactive, script.at) = (interactive, script.goal_step_of_task(task));
+                (script.file.interactive, script.playback.at) = (interactive, script.goal_step_of_task(task));
             });
             let drawn = picture(&lab, &view(), (200, 50));
             let header: String = drawn.lines().take(3).collect();

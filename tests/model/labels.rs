@@ -46,7 +46,10 @@ fn quotations(lab: &Lab) -> String {
         .values()
         .filter_map(|op| Some(op.command.as_ref()?.to_string()))
         .collect();
-    let statements = (&shared.sql_results, lab.script().map(|script| &script.statements));
+    let statements = (
+        &shared.sql_results,
+        lab.script().map(|script| &script.playback.statements),
+    );
     let patroni = &lab.groups[0].patroni;
     let waits: Vec<_> = lab.iter().flat_map(|model| model.blocked_commits()).collect();
     let errors: Vec<_> = lab.groups.iter().map(|group| &group.writer.pulse.last_error).collect();

@@ -57,22 +57,22 @@ say = "Two"
 #[test]
 fn question_waits_and_is_revealed_before_the_next_text() {
     let mut lab = Lab::live(QUESTION, true);
-    assert!(matches!(lab.script().progress, StepProgress::Reading(_)));
+    assert!(matches!(lab.script().playback.progress, StepProgress::Reading(_)));
     lab.key(Playback::Next);
-    assert!(matches!(lab.script().progress, StepProgress::Asking(_)));
+    assert!(matches!(lab.script().playback.progress, StepProgress::Asking(_)));
     for _ in 0..3 {
         lab.key(Playback::Hint);
     }
 
     assert_eq!(
-        (lab.script().hints, lab.script().hints_taken),
+        (lab.script().playback.hints, lab.script().playback.hints_taken),
         (2, 2),
         "there are but two hints"
     );
     lab.key(Playback::Next);
     lab.key(Playback::Answer(7));
     assert!(
-        matches!(lab.script().progress, StepProgress::Asking(_)),
+        matches!(lab.script().playback.progress, StepProgress::Asking(_)),
         "neither Space nor a wrong digit answers"
     );
     lab.key(Playback::Answer(0));
@@ -85,7 +85,7 @@ fn question_waits_and_is_revealed_before_the_next_text() {
     lab.key(Playback::Next);
     assert_eq!(lab.script().correct_and_total_answers(), (0, 1));
     assert_eq!(lab.details()[3], "Not quite. The answer is: that");
-    assert_eq!(lab.script().chapter_of(lab.script().at), Some((2, "Second")));
+    assert_eq!(lab.script().chapter_of(lab.script().playback.at), Some((2, "Second")));
     lab.key(Playback::Next);
     assert!(lab.script().is_over());
 }
@@ -108,22 +108,26 @@ fn unattended_play_skips_questions() {
 fn texts_can_be_reread() {
     let mut lab = Lab::live(QUESTION, true);
     lab.key(Playback::Back);
-    assert_eq!(lab.script().reread, None, "there is nothing before the first text");
+    assert_eq!(
+        lab.script().playback.reread,
+        None,
+        "there is nothing before the first text"
+    );
     lab.key(Playback::Next);
     lab.key(Playback::Answer(1));
     lab.key(Playback::Back);
     lab.key(Playback::Back);
     assert_eq!(
-        (lab.script().reread, lab.script().at),
+        (lab.script().playback.reread, lab.script().playback.at),
         (Some(0), 3),
         "the lesson itself stays where it is"
     );
     lab.key(Playback::Next);
-    assert_eq!(lab.script().reread, Some(1));
+    assert_eq!(lab.script().playback.reread, Some(1));
     lab.key(Playback::Next);
-    assert_eq!((lab.script().reread, lab.script().at), (None, 3));
+    assert_eq!((lab.script().playback.reread, lab.script().playback.at), (None, 3));
     lab.key(Playback::Next);
-    assert_eq!(lab.script().at, 4);
+    assert_eq!(lab.script().playback.at, 4);
 }
 
 #[test]
@@ -133,17 +137,17 @@ fn jump_resets_the_lab_and_fast_forwards() {
     let (id, action) = lab.actions.pop().unwrap();
     assert!(matches!(action, Action::Reset(_)));
     lab.wait_ms(100);
-    assert_eq!(lab.script().at, 0, "nothing is done before the reset is");
+    assert_eq!(lab.script().playback.at, 0, "nothing is done before the reset is");
     lab.up(id.0);
-    assert_eq!(lab.script().at, 4, "the text of the chapter, on the screen");
-    assert!(matches!(lab.script().progress, StepProgress::Reading(_)) && lab.script().jump.is_none());
+    assert_eq!(lab.script().playback.at, 4, "the text of the chapter, on the screen");
+    assert!(matches!(lab.script().playback.progress, StepProgress::Reading(_)) && lab.script().playback.jump.is_none());
     assert!(
         lab.model.first_group().writer.plan.paused,
         "what the steps before do is done"
     );
     lab.key(Playback::Restart);
     lab.complete_reset();
-    assert!(lab.script().at == 0 && matches!(lab.script().progress, StepProgress::Reading(_)));
+    assert!(lab.script().playback.at == 0 && matches!(lab.script().playback.progress, StepProgress::Reading(_)));
     assert!(!lab.model.first_group().writer.plan.paused);
 }
 
@@ -154,11 +158,11 @@ fn a_class_goes_back_to_any_step() {
     lab.key(Playback::Step(3));
     lab.complete_reset();
     assert_eq!(
-        (lab.script().at, lab.model.first_group().writer.plan.clients),
+        (lab.script().playback.at, lab.model.first_group().writer.plan.clients),
         (3, 2),
         "what comes before is done again"
     );
-    assert!(matches!(lab.script().progress, StepProgress::Reading(_)));
+    assert!(matches!(lab.script().playback.progress, StepProgress::Reading(_)));
 }
 
 const CHAPTERS: &str = r#"
@@ -207,14 +211,14 @@ fn jumps_are_relative_to_the_pending_target() {
         "nothing more is asked for, and the lesson lives"
     );
     lab.up(id.0);
-    assert_eq!((lab.script().at, lab.script().jump.is_none()), (5, true));
-    assert!(
-        !lab.script().skipped_texts.is_empty(),
-        "what was jumped over was not played"
+    assert_eq!(
+        (lab.script().playback.at, lab.script().playback.jump.is_none()),
+        (5, true)
     );
+    assert!(lab.script().has_skipped_texts(), "what was jumped over was not played");
     lab.key(Playback::Restart);
     lab.complete_reset();
-    assert!(lab.script().skipped_texts.is_empty() && lab.script().at == 0);
+    assert!(!lab.script().has_skipped_texts() && lab.script().playback.at == 0);
 }
 
 #[test]
@@ -223,18 +227,18 @@ fn back_and_forward_skips_nothing_and_keeps_answers() {
     lab.key(Playback::Next);
     lab.key(Playback::Answer(1));
     lab.key(Playback::Next);
-    assert_eq!(lab.script().at, 4);
+    assert_eq!(lab.script().playback.at, 4);
     for chapter in [0, 1] {
         lab.key(Playback::Jump(chapter));
         lab.complete_reset();
     }
 
     lab.key(Playback::Next);
-    assert!(lab.script().is_over() && lab.script().skipped_texts.is_empty());
+    assert!(lab.script().is_over() && !lab.script().has_skipped_texts());
     assert_eq!(lab.script().correct_and_total_answers(), (1, 1));
     lab.key(Playback::Restart);
     lab.complete_reset();
-    assert!(lab.script().answers.is_empty());
+    assert!(!lab.script().has_answers());
 }
 
 /// A step that can't be done ends the lesson there, not at its last step: jumps are counted from it, and nothing after
@@ -246,9 +250,9 @@ fn aborted_lesson_stays_at_the_failed_step() {
     lab.frozen("s1");
     lab.key(Playback::Next);
     assert!(
-        lab.script().is_over() && lab.script().results.len() == 2,
+        lab.script().is_over() && lab.script().playback.results.len() == 2,
         "{:?}",
-        lab.script().results
+        lab.script().playback.results
     );
 
     assert_eq!(
@@ -256,10 +260,7 @@ fn aborted_lesson_stays_at_the_failed_step() {
         (0, Some(4))
     );
     lab.key(Playback::Jump(2));
-    assert!(
-        !lab.script().skipped_texts.is_empty(),
-        "chapters that were never come to"
-    );
+    assert!(lab.script().has_skipped_texts(), "chapters that were never come to");
 }
 
 /// After a failed action the following texts would be untrue: the lesson stops, says so, and never shows them.
@@ -271,7 +272,11 @@ fn lesson_stops_when_its_action_fails() {
     lab.frozen("s1");
     lab.key(Playback::Answer(1));
     let script = lab.script();
-    assert!(script.is_over() && !script.results[2].ok, "{:?}", script.results);
+    assert!(
+        script.is_over() && !script.playback.results[2].ok,
+        "{:?}",
+        script.playback.results
+    );
     assert_eq!(
         (
             script.fatal_step_index(),
@@ -313,7 +318,7 @@ fn jump_waits_for_an_unrelated_reset() {
     let mut lab = Lab::live(CHAPTERS, true);
     lab.key(Playback::Jump(2));
     lab.complete_reset();
-    assert_eq!(lab.script().at, 5);
+    assert_eq!(lab.script().playback.at, 5);
     lab.key(Playback::Jump(1));
     let (own, _) = lab.actions.pop().unwrap();
     lab.up(own.0);
@@ -330,7 +335,7 @@ fn jump_waits_for_an_unrelated_reset() {
     let (id, action) = lab.actions.pop().expect("its own reset");
     assert!(matches!(action, Action::Reset(_)));
     lab.up(id.0);
-    assert_eq!(lab.script().at, 2);
+    assert_eq!(lab.script().playback.at, 2);
 }
 
 #[test]
@@ -348,7 +353,7 @@ fn polled_sql_continues_on_first_match() {
     lab.key(Playback::Return);
     lab.wait_ms(50);
     lab.answer(rows(&["2"]));
-    assert!(lab.script().is_over() && lab.script().results[0].ok);
+    assert!(lab.script().is_over() && lab.script().playback.results[0].ok);
 }
 
 #[test]
@@ -380,25 +385,25 @@ fn back_goes_to_chapter_start_then_previous_chapter() {
     let mut lab = Lab::live(CHAPTERS, true);
     lab.key(Playback::Next);
     assert_eq!(
-        (lab.script().at, lab.script().previous_chapter()),
+        (lab.script().playback.at, lab.script().previous_chapter()),
         (2, 0),
         "at the first text of One"
     );
     lab.key(Playback::Next);
     assert_eq!(
-        (lab.script().at, lab.script().previous_chapter()),
+        (lab.script().playback.at, lab.script().previous_chapter()),
         (3, 1),
         "further into One"
     );
     lab.key(Playback::Next);
     assert_eq!(
-        (lab.script().at, lab.script().previous_chapter()),
+        (lab.script().playback.at, lab.script().previous_chapter()),
         (4, 1),
         "at the start of Two"
     );
     lab.key(Playback::Next);
     lab.key(Playback::Next);
-    assert!(lab.script().is_over() && lab.script().skipped_texts.is_empty());
+    assert!(lab.script().is_over() && !lab.script().has_skipped_texts());
     assert_eq!(lab.script().previous_chapter(), 5);
 }
 
@@ -415,7 +420,7 @@ fn lesson_waits_for_a_user_reset() {
     let (id, action) = lab.actions.pop().expect("the lesson's own reset");
     assert!(matches!(action, Action::Reset(_)));
     lab.up(id.0);
-    assert_eq!(lab.script().at, 4);
+    assert_eq!(lab.script().playback.at, 4);
 }
 
 #[test]
@@ -428,16 +433,20 @@ fn lesson_resumes_where_it_was_left() {
         ..SqlResult::default()
     });
     lab.key(Playback::Next);
-    assert_eq!(lab.script().at, 2);
+    assert_eq!(lab.script().playback.at, 2);
     lab.key(Playback::Leave);
     assert!(lab.model.script().is_none() && !lab.closed, "its sessions stay open");
     lab.wait_ms(60_000);
     lab.key(Playback::Return);
-    assert_eq!(lab.script().at, 2, "what it waits for has its whole time again");
+    assert_eq!(
+        lab.script().playback.at,
+        2,
+        "what it waits for has its whole time again"
+    );
     lab.wait_ms(4_000);
-    assert!(lab.script().at == 2 && lab.model.shared.sessions[&name("a")].state_label() == "in_transaction");
+    assert!(lab.script().playback.at == 2 && lab.model.shared.sessions[&name("a")].state_label() == "in_transaction");
     lab.wait_ms(2_000);
-    assert!(lab.script().is_over() && !lab.script().results[2].ok);
+    assert!(lab.script().is_over() && !lab.script().playback.results[2].ok);
     lab.key(Playback::Leave);
     lab.key(Playback::Return);
     assert!(lab.script().is_over(), "one that is over can be read once more");
@@ -448,9 +457,9 @@ fn a_text_waits_for_all_its_conditions() {
     let steps = r#"step = [{ observe = "Look", holds = ["state(p) = running", "state(s1) = frozen"] }]"#;
     let mut lab = Lab::live(steps, true);
     lab.wait(3_000);
-    assert!(matches!(lab.script().progress, StepProgress::Watching { .. }));
+    assert!(matches!(lab.script().playback.progress, StepProgress::Watching { .. }));
     lab.frozen("s1");
-    assert!(matches!(lab.script().progress, StepProgress::Reading(_)));
+    assert!(matches!(lab.script().playback.progress, StepProgress::Reading(_)));
 
     let stored = serde_json::to_string(&lab.script().steps).unwrap();
     assert_eq!(serde_json::from_str::<Vec<Step>>(&stored).unwrap(), lab.script().steps);

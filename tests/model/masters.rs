@@ -1,5 +1,6 @@
 //! Groups that replicate to each other: the state of each subscription, and how it is reported.
 
+use crate::support::models::waiting_at;
 use insta::assert_snapshot;
 use replab_cluster::effect::Effect;
 use replab_cluster::journal::EntryKind;
@@ -839,13 +840,7 @@ fn a_turn_in_psql_names_the_primary_of_its_group() {
     };
     let steps = vec![Step::new("say", StepKind::Say("Wait for b1".into())), action];
     let progress = StepProgress::AwaitingLearner(lab.model.shared.now);
-    let script = Script {
-        steps,
-        at: 1,
-        progress,
-        interactive: true,
-        ..Script::default()
-    };
+    let script = waiting_at(steps, 1, progress);
 
     let asks = |group| {
         let mut model = lab.model.clone();

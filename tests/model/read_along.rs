@@ -73,7 +73,7 @@ fn with_current_texts(name: &str, messages: &Messages) -> Option<Messages> {
 }
 
 fn at(lab: &Lab) -> usize {
-    lab.script().map_or(0, |script| script.at)
+    lab.script().map_or(0, |script| script.playback.at)
 }
 
 /// A recorded lesson that played automatically passes a text at once: the number of the message that did it, and the
@@ -96,27 +96,30 @@ fn texts(messages: &Messages) -> Option<Vec<(usize, Vec<usize>)>> {
     }
 
     lab.script()
-        .is_some_and(|script| script.results.len() == script.steps.len())
+        .is_some_and(|script| script.playback.results.len() == script.steps.len())
         .then_some(passed)
 }
 
 /// Makes the lesson wait for keys. A recorded lab may be waiting at a text for its panels, which a reader's doesn't.
 fn become_reader(lab: &mut Lab, now: Stamp) {
-    lab.edit_lesson(|script| script.interactive = true);
+    lab.edit_lesson(|script| script.file.interactive = true);
     let script = lab.script().unwrap();
-    if !matches!(script.progress, StepProgress::Refreshing { .. }) {
+    if !matches!(script.playback.progress, StepProgress::Refreshing { .. }) {
         return;
     }
 
-    let step = &script.steps[script.at];
-    let announces_turn =
-        step.kind_name() == "say" && script.steps.get(script.at + 1).is_some_and(|next| next.by_learner);
+    let step = &script.steps[script.playback.at];
+    let announces_turn = step.kind_name() == "say"
+        && script
+            .steps
+            .get(script.playback.at + 1)
+            .is_some_and(|next| next.by_learner);
     let needs_no_key = announces_turn || step.kind_name() == "task";
     let progress = match step.kind {
         StepKind::Ask(_) => StepProgress::Asking(now),
         _ => StepProgress::Reading(now),
     };
-    lab.edit_lesson(|script| script.progress = progress);
+    lab.edit_lesson(|script| script.playback.progress = progress);
     if needs_no_key {
         update(lab, now, Msg::Play(Playback::Next));
     }
@@ -146,7 +149,7 @@ pub fn read_along(name: &str) -> Vec<(usize, Lab)> {
 
             for text in texts {
                 while at(&read) < text {
-                    let asks = matches!(read.script().unwrap().progress, StepProgress::Asking(_));
+                    let asks = matches!(read.script().unwrap().playback.progress, StepProgress::Asking(_));
                     let before = at(&read);
                     update(
                         &mut read,

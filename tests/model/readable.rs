@@ -3,7 +3,7 @@
 
 use insta::assert_snapshot;
 use replab_lab::Lab;
-use replab_lesson::script::{Script, Step, StepKind, StepProgress};
+use replab_lesson::script::{Script, ScriptFile, Step, StepKind, StepProgress};
 use replab_scenario::SHIPPED;
 use replab_ui::view::View;
 use replab_ui::windows::verdict::VerdictWindow;
@@ -83,7 +83,7 @@ fn every_learner_action_is_explained() {
         for (at, step) in script.steps.iter().enumerate().filter(|(_, step)| step.by_learner) {
             let mut model = reads(&script, at);
             let now = model.shared.now;
-            model.edit_lesson(|script| script.progress = StepProgress::AwaitingLearner(now));
+            model.edit_lesson(|script| script.playback.progress = StepProgress::AwaitingLearner(now));
             let drawn = picture(&model, &view(), (80, 24));
             let reported = words(&drawn);
             let asked = step.commands()[0].to_string();
@@ -115,7 +115,7 @@ fn blocked_action_is_not_requested() {
     let mut model = reads(&script, script.steps.iter().position(freezes).unwrap());
     let now = model.shared.now;
     model.edit_lesson(|script| {
-        (script.progress, script.interfering_command) =
+        (script.playback.progress, script.playback.interfering_command) =
             (StepProgress::AwaitingLearner(now), Some("freeze s1".to_owned()));
     });
     let reported = words(&picture(&model, &view(), (80, 24)));
@@ -172,11 +172,9 @@ fn a_small_screen_has_the_drawing() {
     use crate::support::models;
     let reads = |mut model: Lab, text: &str| {
         let steps = vec![Step::new("say", StepKind::Say(text.into()))];
-        model.set_lesson(Some(Script {
-            steps,
-            progress: StepProgress::Reading(model.shared.now),
-            ..Script::default()
-        }));
+        let mut script = Script::from(ScriptFile::new("", "", "", steps));
+        script.playback.progress = StepProgress::Reading(model.shared.now);
+        model.set_lesson(Some(script));
         picture(&model, &view(), (80, 24))
     };
     let three = models::live(3, "ANY 1 (s1, s2, s3)");

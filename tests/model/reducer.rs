@@ -522,8 +522,8 @@ fn play(until_acked: bool) -> replab_lab::Lab {
 #[test]
 fn a_lesson_goes_through_its_steps() {
     let script = play(true).script().cloned().unwrap();
-    let results: Vec<bool> = script.results.iter().map(|r| r.ok).collect();
-    assert_eq!(results, [true; 5], "{:?}", script.results);
+    let results: Vec<bool> = script.playback.results.iter().map(|r| r.ok).collect();
+    assert_eq!(results, [true; 5], "{:?}", script.playback.results);
     assert_eq!((script.is_over(), script.passed_and_failed_counts()), (true, (1, 0)));
 }
 
@@ -531,7 +531,7 @@ fn a_lesson_goes_through_its_steps() {
 fn wait_timeout_ends_the_lesson_with_the_observed_value() {
     let script = play(false).script().cloned().unwrap();
     assert!(script.is_over());
-    let last = script.results.last().unwrap();
+    let last = script.playback.results.last().unwrap();
     assert!(!last.ok && last.detail.contains("acked >= 1: it is 0"), "{last:?}");
 }
 
@@ -632,7 +632,7 @@ fn one_step(step: &str, results: &[Result<OpOutput, String>]) -> bool {
     lab.wait_ms(100);
     let script = lab.model.script().cloned().unwrap();
     assert!(script.is_over(), "{step}");
-    script.results[0].ok
+    script.playback.results[0].ok
 }
 
 #[test]

@@ -63,12 +63,12 @@ fn control_sequences_are_never_drawn() {
     crate::support::models::log(&mut model, 9.0, Actor::Lab, Tone::Bad, hostile, &[hostile]);
     model.shared.runtime = hostile.to_owned();
     model.edit_lesson(|script| {
-        script.title = hostile.to_owned();
+        script.file.title = hostile.to_owned();
         let say = format!("# {hostile}\n\n`{hostile}`\n\n    {hostile}\n");
         let name = hostile.to_owned();
-        let at = script.at;
-        (script.steps[at].kind, script.steps[at].name) = (StepKind::Say(say), name);
-        script.steps[at].chapter = Some(hostile.to_owned());
+        let at = script.playback.at;
+        (script.file.steps[at].kind, script.file.steps[at].name) = (StepKind::Say(say), name);
+        script.file.steps[at].chapter = Some(hostile.to_owned());
     });
 
     for view in [
@@ -120,15 +120,15 @@ fn only_failed_checks_are_shown() {
     let mut model = crate::support::models::lesson();
     model.edit_lesson(|script| {
         let condition = "verdict = sound".parse().unwrap();
-        script.steps[2].kind = StepKind::Expect {
+        script.file.steps[2].kind = StepKind::Expect {
             condition,
             within_ms: 0,
             during_ms: 0,
         };
-        script.results[2].detail = "writes are missing".into();
+        script.playback.results[2].detail = "writes are missing".into();
     });
     assert!(!picture(&model, &view(), (160, 45)).contains("writes are missing"));
-    model.edit_lesson(|script| script.results[2].ok = false);
+    model.edit_lesson(|script| script.playback.results[2].ok = false);
     let drawn = picture(&model, &view(), (160, 45));
     assert!(drawn.contains("✖") && drawn.contains("writes are missing"), "{drawn}");
 }

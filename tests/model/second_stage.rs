@@ -3,7 +3,7 @@
 use replab_cluster::command::ShellLine;
 use replab_control::commands::by_hand::by_hand;
 use replab_lab::Lab;
-use replab_lesson::script::{Script, Step, StepKind};
+use replab_lesson::script::{Script, ScriptFile, Step, StepKind};
 use replab_scenario::course::BUILT_IN;
 use replab_ui::input::keys::{Intent, Key};
 
@@ -11,7 +11,7 @@ use crate::read_along::read_along;
 use crate::readable::words;
 use crate::screens::{picture, press, view};
 
-fn scripts() -> Vec<Script> {
+fn scripts() -> Vec<ScriptFile> {
     let lessons = BUILT_IN.lessons_in(&BUILT_IN.stages[1]);
     lessons
         .map(|lesson| replab_scenario::load(&lesson.source).unwrap().script)
@@ -42,7 +42,7 @@ fn every_lesson_has_a_task_and_ends_on_its_summary() {
         let last = script.steps.iter().rfind(|step| step.is_text()).unwrap();
         assert_eq!(last.headline(), "What to remember", "{name}");
         assert!(!last.related_recipes.is_empty(), "{name}");
-        texts += script.page_number_and_total().1;
+        texts += script.text_count();
     }
     assert!(texts <= 153, "{texts}");
 }
@@ -125,7 +125,7 @@ fn no_turn_explains_a_command_that_is_not_shown() {
 #[test]
 fn the_solution_of_lesson_20_shows_the_positions_of_both_standbys() {
     let (_, lab) = read_along("20-switchover-and-failover").pop().unwrap();
-    let entries = script(&lab).transcript.iter();
+    let entries = script(&lab).playback.transcript.iter();
     let positions: Vec<(&str, replab_data::Lsn)> = entries
         .filter_map(|entry| Some((entry.node.as_str(), entry.output.trim().parse().ok()?)))
         .collect();

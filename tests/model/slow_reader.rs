@@ -36,25 +36,25 @@ fn check_patience(name: &str, stops: &[(usize, Lab)]) -> Vec<String> {
     for (_, stop) in stops {
         let is_turn = script(stop).is_learners_turn();
         let is_text = matches!(
-            script(stop).progress,
+            script(stop).playback.progress,
             StepProgress::Reading(_) | StepProgress::Asking(_)
         );
         if !is_turn && !is_text && !script(stop).has_open_task() {
             continue;
         }
 
-        let at = script(stop).at;
+        let at = script(stop).playback.at;
         let mut lab = stop.clone();
         read_slowly(&mut lab, false);
         read_slowly(&mut lab, is_turn);
-        if script(&lab).at != at || script(&lab).mistake.is_some() {
+        if script(&lab).playback.at != at || script(&lab).playback.mistake.is_some() {
             faults.push(format!("{name} doesn't wait at step {at}"));
         }
 
         if let Some(command) = script(stop).expected_command() {
             let now = lab.shared.now;
             update(&mut lab, now, Msg::Command(command.clone(), CommandOrigin::User));
-            if script(&lab).deviating_command.is_some() {
+            if script(&lab).playback.deviating_command.is_some() {
                 faults.push(format!("in {name}, `{command}` has become a deviation"));
             }
         }

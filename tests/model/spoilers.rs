@@ -61,7 +61,7 @@ fn find_spoilers(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
         let chapter = script
             .chapter_of(*at)
             .map_or(String::new(), |(_, name)| name.to_owned());
-        let StepKind::Ask(question) = &mut script.steps[*at].kind else {
+        let StepKind::Ask(question) = &mut script.file.steps[*at].kind else {
             continue;
         };
 
@@ -154,7 +154,7 @@ fn the_header_has_no_diagnosis_before_the_last_answer() {
         let Some(next_question) = steps[at + 1..].iter().position(|step| step.kind_name() == "ask") else {
             break;
         };
-        without_questions.edit_lesson(|script| script.steps.truncate(at + 1 + next_question));
+        without_questions.edit_lesson(|script| script.file.steps.truncate(at + 1 + next_question));
 
         for diagnosis in ["pg_hba.conf", "initdb", "would wait", "BLOCKED"] {
             assert!(!header(&lab).contains(diagnosis), "{}", header(&lab));

@@ -43,7 +43,7 @@ fn task_has_no_deadline_and_accepts_any_solution() {
     );
     lab.wait_ms(3_600_000);
     assert_eq!(
-        (lab.script().met.as_slice(), lab.script().is_over()),
+        (lab.script().playback.met.as_slice(), lab.script().is_over()),
         (&[false, true][..], false)
     );
     lab.key(Playback::Next);
@@ -119,7 +119,7 @@ fn solution_is_shown_after_the_last_hint() {
     assert_eq!(
         (
             lab.script().current_step().unwrap().name.as_str(),
-            lab.script().hints_taken
+            lab.script().playback.hints_taken
         ),
         ("Done", 3)
     );

@@ -1,9 +1,9 @@
 //! Rules for the built-in lessons as a whole: fair questions, and goals in words.
 
-use replab_lesson::script::{FeedbackSource, Script, Step, StepKind};
+use replab_lesson::script::{FeedbackSource, ScriptFile, Step, StepKind};
 use replab_scenario::SHIPPED;
 
-fn scripts() -> impl Iterator<Item = Script> {
+fn scripts() -> impl Iterator<Item = ScriptFile> {
     SHIPPED
         .iter()
         .map(|(name, _)| replab_scenario::load(name).unwrap().script)

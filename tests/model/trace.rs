@@ -294,7 +294,7 @@ fn a_small_diagram_has_every_reply_that_the_commit_needed() {
     ];
     let mut lab = lab_with(&[trace("ANY 2 (s1, s2, s3)", CommitLevel::On, &standbys, Some(5_100))]);
     let lesson = "title = 'T'\nsummary = 'S'\nstep = [{ say = 'Two replies.', at = ['trace'] }]";
-    lab.set_lesson(Some(replab_scenario::parse("t", lesson).unwrap().script));
+    lab.set_lesson(Some(replab_scenario::parse("t", lesson).unwrap().script.into()));
     for size in [(80, 24), (80, 23)] {
         let drawn = picture(&lab, &view(), size);
         let (before_ok, _) = drawn.split_once("─ OK ─").expect(&drawn);

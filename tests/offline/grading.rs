@@ -250,16 +250,12 @@ fn results_come_from_the_teachers_lesson() {
     };
     let opened = hand_in("d stored", 4, &Lab::of_file(&copy, true));
     let mut forged: Vec<Entry> = entries(&opened).collect();
-
-    if let Msg::Open(config) = &mut forged[0].msg {
-        let full = StepRecord {
-            first_answer: Some(1),
-            solved_by: Some(Solver::Learner),
-            ..StepRecord::default()
-        };
-        config.script.as_mut().unwrap().learner.steps = (0..5).map(|step| (step, full)).collect();
-        forged[0].decisions = Some(vec![Decision::Scored { step: 0, record: full }]);
-    }
+    let full = StepRecord {
+        first_answer: Some(1),
+        solved_by: Some(Solver::Learner),
+        ..StepRecord::default()
+    };
+    forged[0].decisions = Some(vec![Decision::Scored { step: 0, record: full }]);
 
     let desk = Desk::new(&[
         ("a", hand_in("a key", 1, &edited("answer = 2", "answer = 1", 0))),

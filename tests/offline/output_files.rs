@@ -232,7 +232,7 @@ fn a_published_course_has_no_presenters_notes_and_keeps_the_users_recording() {
     let notes_in = |path: PathBuf| -> Vec<String> {
         let (index, lab) = RecordingIndex::load(&fs::read(path).unwrap()).unwrap();
         assert_eq!(index.damage, None);
-        let steps = lab.script().cloned().unwrap().steps;
+        let steps = lab.script().unwrap().steps.clone();
         steps.into_iter().filter_map(|step| step.note).collect()
     };
 

@@ -392,7 +392,7 @@ async fn lesson_07_loss_matches_psql(mut harness: Harness) {
     harness
         .session
         .lab
-        .set_lesson(Some(replab_scenario::load("07").unwrap().script));
+        .set_lesson(Some(replab_scenario::load("07").unwrap().script.into()));
     harness
         .until_true("the lesson's end", |m| {
             m.script().is_some_and(replab_lesson::script::Script::is_over)

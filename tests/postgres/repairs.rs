@@ -11,11 +11,12 @@ use replab_data::experiment::FailureKind::{
 use replab_lab::LabModel;
 use replab_lab::messages::Msg;
 use replab_lesson::playback::Playback;
-use replab_lesson::script::{MistakeKind, Script, Step};
+use replab_lesson::script::{MistakeKind, ScriptFile, Step};
 
 use self::Verdict::{Accepted, Explained, Forbidden, Refused, Untested};
 use crate::support::built_in::{script, script_of, shape_of};
 use crate::support::harness::Harness;
+use crate::support::models::interactive;
 
 /// A goal that is still unmet after this time won't start a test.
 const UNTESTED_MS: u64 = 6_000;
@@ -33,21 +34,20 @@ enum Verdict {
 }
 
 /// Plays a lesson up to its task with this number, from 1. The lab solves the earlier ones.
-async fn open_task(harness: &mut Harness, lesson: Script, number: usize) {
+async fn open_task(harness: &mut Harness, lesson: ScriptFile, number: usize) {
     let mut tasks = (0..lesson.steps.len()).filter(|at| lesson.steps[*at].kind_name() == "task");
     let task = tasks.nth(number - 1).unwrap();
     let has_earlier_text = lesson.steps[..task].iter().any(Step::is_text);
     let goal = lesson.goal_step_of_task(task);
 
     harness.listen();
-    harness.session.lab.set_lesson(Some(Script {
-        interactive: true,
-        ..lesson
-    }));
+    harness.session.lab.set_lesson(Some(interactive(lesson)));
     if has_earlier_text {
         harness.session.handle_message(Msg::Play(Playback::Step(task)));
     }
-    harness.until_true("the task", |model| script(model).at == goal).await;
+    harness
+        .until_true("the task", |model| script(model).playback.at == goal)
+        .await;
 }
 
 /// Each line is `NODE$ SCRIPT` or a lab command. A command keeps running meanwhile, so no test may begin before the end.
@@ -60,44 +60,44 @@ async fn type_repair(harness: &mut Harness, lines: &[&str]) {
         .shell_activity
         .follow(node, shell, &replab_runtime::ShellSpec::default());
 
-    let last_test = script(harness.model()).goal.test.started_at;
+    let last_test = script(harness.model()).playback.goal.test.started_at;
     for line in lines {
         match line.split_once("$ ") {
             Some((node, typed)) => drop(harness.try_shell(node, &format!("set -e; {typed}")).await.unwrap()),
             None => drop(harness.command(line).await),
         }
     }
-    assert_eq!(script(harness.model()).goal.test.started_at, last_test);
+    assert_eq!(script(harness.model()).playback.goal.test.started_at, last_test);
 }
 
 async fn attempt(harness: &mut Harness, lines: &[&str], expected: Verdict) {
-    let goal = script(harness.model()).at;
+    let goal = script(harness.model()).playback.at;
     type_repair(harness, lines).await;
 
     let typed_at = harness.model().shared.now;
     let has_verdict = |model: LabModel| {
         let played = script(model);
-        let has_tested = played.goal.test.started_at > Some(typed_at) && !played.is_testing_repair();
+        let has_tested = played.playback.goal.test.started_at > Some(typed_at) && !played.is_testing_repair();
         let is_untested =
             matches!(expected, Untested | Explained(_)) && model.shared.now.ms_since(typed_at) > UNTESTED_MS;
-        played.at > goal || has_tested || is_untested
+        played.playback.at > goal || has_tested || is_untested
     };
     harness.until_true("the verdict", has_verdict).await;
 
     let played = script(harness.model());
-    let failure = played.goal.test.failure.as_ref();
+    let failure = played.playback.goal.test.failure.as_ref();
     println!("{}{failure:?}", harness.journal());
-    let solver = played.learner.steps[&goal].solved_by;
+    let solver = played.step_record(goal).unwrap().solved_by;
     assert_eq!(solver, matches!(expected, Accepted).then_some(Solver::Learner));
     match expected {
         Accepted => {}
         Untested => assert!(played.has_open_task() && !played.is_goal_met()),
         Explained(value) => {
-            let feedback = played.goal.feedback.as_deref().unwrap_or_default();
+            let feedback = played.playback.goal.feedback.as_deref().unwrap_or_default();
             assert!(played.has_open_task() && feedback.contains(value), "{feedback}");
         }
         Forbidden => assert!(matches!(
-            played.mistake.as_ref().unwrap().kind,
+            played.playback.mistake.as_ref().unwrap().kind,
             MistakeKind::Forbidden(_)
         )),
         Refused(kind, value) => {
@@ -361,12 +361,12 @@ async fn debrief_counts_only_what_the_learner_did(mut harness: Harness) {
     attempt(&mut harness, &rebuild, Refused(CommitUnprotected, "s2")).await;
 
     harness.try_shell("p", "pg_ctl stop").await.unwrap();
-    let has_downtime = |model: LabModel| script(model).costs.downtime_us >= 1_000_000;
+    let has_downtime = |model: LabModel| script(model).playback.costs.downtime_us >= 1_000_000;
     harness.until_true("the downtime", has_downtime).await;
     let repair = ["p$ pg_ctl start", set!("p", "synchronous_standby_names = 's2'")];
     attempt(&mut harness, &repair, Accepted).await;
 
-    let costs = &script(harness.model()).costs;
+    let costs = &script(harness.model()).playback.costs;
     assert_eq!(
         (costs.restarts, costs.rebuilds, costs.failed_tests, costs.lost_writes),
         (2, 1, 1, 0)

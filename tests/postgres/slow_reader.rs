@@ -8,13 +8,14 @@ use replab_ui::{Omissions, View, render_and_report};
 
 use crate::support::built_in::{script, script_of, shape_of};
 use crate::support::harness::Harness;
+use crate::support::models::interactive;
 use crate::support::screen::{text, view};
 
 const READING_MS: u64 = 60_000;
 
 /// The key that continues the lesson; None while the lab is working.
 fn expected_key(script: &Script) -> Option<Playback> {
-    match script.progress {
+    match script.playback.progress {
         StepProgress::Reading(_) | StepProgress::AwaitingLearner(_) => Some(Playback::Next),
         StepProgress::Asking(_) => Some(Playback::Answer(0)),
         _ => (script.has_open_task() && script.can_pass()).then_some(Playback::Pass),
@@ -26,10 +27,10 @@ async fn read_slowly(lesson: &str, variant: &str) -> Option<Vec<String>> {
     let (topology, writer) = shape_of(lesson);
     let mut harness = Harness::in_docker(18, topology, writer).await?;
     harness.listen();
-    harness.session.lab.set_lesson(Some(Script {
-        interactive: true,
-        ..script_of(lesson, variant)
-    }));
+    harness
+        .session
+        .lab
+        .set_lesson(Some(interactive(script_of(lesson, variant))));
 
     let mut view = View {
         size: (80, 24),
@@ -45,7 +46,7 @@ async fn read_slowly(lesson: &str, variant: &str) -> Option<Vec<String>> {
             break;
         };
 
-        let at = played.at;
+        let at = played.playback.at;
         if played.page_number_and_total().0 > screens.len() {
             let until = harness.model().shared.now.plus_ms(READING_MS);
             harness.until_true("a minute", |model| model.shared.now >= until).await;
@@ -56,7 +57,7 @@ async fn read_slowly(lesson: &str, variant: &str) -> Option<Vec<String>> {
             let played = script(harness.model());
             println!("{}", text(&buffer));
             screens.push(text(&buffer));
-            if omissions != Omissions::default() || played.is_text_stale(lab.shared.now) || played.at != at {
+            if omissions != Omissions::default() || played.is_text_stale(lab.shared.now) || played.playback.at != at {
                 faults.push((screens.len(), omissions));
             }
         }

@@ -2,11 +2,11 @@
 
 use replab_data::work::writer::WriterPlan;
 use replab_lab::LabModel;
-use replab_lesson::script::Script;
 use replab_scenario::{Consent, Edition};
 
 use crate::support::built_in::script;
 use crate::support::harness::Harness;
+use crate::support::models::interactive;
 
 const LESSON: &str = r#"
 title = "T"
@@ -25,15 +25,15 @@ everywhere! { WriterPlan::default();
 async fn a_failed_program_keeps_its_own_lines(mut harness: Harness) {
     let lesson = replab_scenario::parse_with("test", LESSON, Edition::default(), Consent::Given);
     harness.listen();
-    harness.session.lab.set_lesson(Some(Script {
-        interactive: true,
-        ..lesson.unwrap().script
-    }));
     harness
-        .until_true("the text", |model: LabModel| script(model).at == 1)
+        .session
+        .lab
+        .set_lesson(Some(interactive(lesson.unwrap().script)));
+    harness
+        .until_true("the text", |model: LabModel| script(model).playback.at == 1)
         .await;
 
-    let output = &script(harness.model()).transcript[0].output;
+    let output = &script(harness.model()).playback.transcript[0].output;
     assert!(
         output.lines().any(|line| line == "LINE 1: SELECT 1 / nosuch"),
         "{output}"

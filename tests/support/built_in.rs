@@ -3,7 +3,7 @@
 use replab_data::nodes::topology::Topology;
 use replab_data::work::writer::WriterPlan;
 use replab_lab::LabModel;
-use replab_lesson::script::Script;
+use replab_lesson::script::{Script, ScriptFile};
 use replab_scenario::Edition;
 
 /// The names of a drill's variants. Another lesson has one, with an empty name.
@@ -12,7 +12,7 @@ pub fn variants_of(lesson: &str) -> Vec<String> {
     drill.map_or(vec![String::new()], |drill| drill.variants)
 }
 
-pub fn script_of(lesson: &str, variant: &str) -> Script {
+pub fn script_of(lesson: &str, variant: &str) -> ScriptFile {
     let index = variants_of(lesson).iter().position(|name| name == variant);
     let edition = Edition {
         seed: index.expect("the lesson has this variant") as u64 + 1,

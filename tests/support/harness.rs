@@ -25,7 +25,7 @@ use replab_data::work::writer::WriterPlan;
 use replab_data::{NodeName, OpId};
 use replab_lab::messages::{LabConfig, Msg};
 use replab_lab::{Lab, LabModel};
-use replab_lesson::script::Script;
+use replab_lesson::script::ScriptFile;
 use replab_pg::TemplateKey;
 use replab_recording::{FORMAT, Header};
 use replab_runtime::docker::{DockerRuntime, Engine, Image, RelayMode};
@@ -100,7 +100,7 @@ impl Harness {
     pub async fn under_patroni(
         setup: PatroniSetup,
         shape: (Topology, WriterPlan),
-        script: Option<Script>,
+        script: Option<ScriptFile>,
     ) -> Option<Self> {
         let (programs, tools) = setup.programs_or_skip()?;
         let env = TestEnv::prepared(Backend::Process);
@@ -215,7 +215,7 @@ impl Harness {
         lab: String,
         (topology, writer): (Topology, WriterPlan),
         recorder: Option<Recorder>,
-        script: Option<Script>,
+        script: Option<ScriptFile>,
     ) -> Self {
         env.register_lab(&lab);
         let key = TemplateKey::load_or_create(&env.dirs().cache).unwrap();

@@ -13,7 +13,7 @@ use replab_data::{NodeName, OpId, Stamp};
 use replab_lab::messages::{LabConfig, Msg};
 use replab_lab::update;
 use replab_lesson::playback::Playback;
-use replab_lesson::script::Script;
+use replab_lesson::script::{Script, ScriptFile};
 
 use super::simulated::brought_up;
 
@@ -45,13 +45,13 @@ impl Lab {
         Self::of_script(script, by_hand)
     }
 
-    pub fn of_script(script: Script, by_hand: bool) -> Self {
+    pub fn of_script(script: ScriptFile, by_hand: bool) -> Self {
         let opening = LabConfig {
             lab: "lab".into(),
             runtime: "fake".into(),
             source: String::new(),
             topology: Topology::primary_with_standbys(1),
-            script: Some(Script {
+            script: Some(ScriptFile {
                 interactive: by_hand,
                 ..script
             }),
@@ -156,6 +156,11 @@ impl Lab {
     }
 
     pub fn details(&self) -> Vec<&str> {
-        self.script().results.iter().map(|r| r.detail.as_str()).collect()
+        self.script()
+            .playback
+            .results
+            .iter()
+            .map(|r| r.detail.as_str())
+            .collect()
     }
 }

@@ -95,16 +95,16 @@ impl Outcomes {
         };
 
         let mut lines = Vec::new();
-        if script.results.len() < self.steps_ended {
-            lines.push(format!("back at step {}", script.results.len()));
+        if script.playback.results.len() < self.steps_ended {
+            lines.push(format!("back at step {}", script.playback.results.len()));
         }
-        for (step, result) in script.results.iter().enumerate().skip(self.steps_ended) {
+        for (step, result) in script.playback.results.iter().enumerate().skip(self.steps_ended) {
             lines.push(format!("step {step} {}", if result.ok { "ended" } else { "failed" }));
         }
-        self.steps_ended = script.results.len();
+        self.steps_ended = script.playback.results.len();
 
-        for (step, record) in script.learner.steps.iter().filter(|(_, record)| record.has_outcome()) {
-            if self.scores.insert(*step, record.outcome()) != Some(record.outcome()) {
+        for (step, record) in script.step_records().filter(|(_, record)| record.has_outcome()) {
+            if self.scores.insert(step, record.outcome()) != Some(record.outcome()) {
                 lines.push(format!(
                     "step {step} scored: answer {:?}, solver {:?}, given away {}, given up {}",
                     record.first_answer, record.solved_by, record.is_given_away, record.is_given_up

@@ -7,7 +7,7 @@ use ratatui::backend::TestBackend;
 use ratatui::buffer::Buffer;
 use replab_data::NodeName;
 use replab_lab::Lab;
-use replab_lesson::script::{Script, StepKind, StepProgress, StepResult};
+use replab_lesson::script::{ScriptFile, StepKind, StepProgress, StepResult};
 use replab_ui::panels::terminal::{Placement, Program, RunState, TerminalRequest};
 use replab_ui::view::{Panel, View};
 use replab_ui::{ColourMode, Shade};
@@ -69,7 +69,7 @@ pub fn picture(lab: &Lab, view: &View, size: (u16, u16)) -> String {
 }
 
 /// The frozen picture with this lesson, at one of its texts.
-pub fn reads(script: &Script, at: usize) -> Lab {
+pub fn reads(script: &ScriptFile, at: usize) -> Lab {
     let mut model = super::models::frozen();
     // A task is read until its goal is reached.
     let goal = |from: usize| {
@@ -99,23 +99,18 @@ pub fn reads(script: &Script, at: usize) -> Lab {
         log_line: None,
         after: 0,
     };
-    let results = vec![result; at];
 
-    // The longer verdict.
-    let wrong = |of: usize| (of, usize::from(script.question_at_step(of).unwrap().answer == 0));
-    let answers = script.steps[..at]
-        .iter()
-        .enumerate()
-        .filter(|(_, step)| matches!(step.kind, StepKind::Ask(_)));
-    let answers = answers.map(|(of, _)| wrong(of)).collect();
-    model.set_lesson(Some(Script {
-        at,
-        progress,
-        results,
-        answers,
-        interactive: true,
-        ..script.clone()
-    }));
+    let mut played = super::models::interactive(script.clone());
+    played.playback.at = at;
+    played.playback.progress = progress;
+    played.playback.results = vec![result; at];
+    for step in 0..at {
+        // A wrong answer has the longer verdict.
+        if let Some(question) = script.question_at_step(step) {
+            played.set_answer(step, usize::from(question.answer == 0));
+        }
+    }
+    model.set_lesson(Some(played));
     model
 }
 

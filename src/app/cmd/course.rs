@@ -5,7 +5,7 @@ use std::path::Path;
 
 use color_eyre::eyre::{Result, WrapErr};
 use index::{IndexEntry, relative_url};
-use replab_lesson::script::{ScreenWait, Script, Step};
+use replab_lesson::script::{ScreenWait, Script, ScriptFile, Step};
 use replab_recording::rewrite;
 use replab_report::markup::text_direction;
 use replab_scenario::Scenario;
@@ -119,7 +119,7 @@ fn check_outputs(dir: &Path, lessons: &[Scenario]) -> Result<()> {
     Ok(())
 }
 
-fn read_recording(dir: &Path, script: &Script) -> Option<Recording> {
+fn read_recording(dir: &Path, script: &ScriptFile) -> Option<Recording> {
     replay::from_file(&dir.join(recording_file_name(script)), true).ok()
 }
 
@@ -133,7 +133,7 @@ async fn record_lesson_if_outdated(
     let spec = LabSpec::lesson_edition(common, name, replab_scenario::Edition::default())?;
     let is_up_to_date = |played: &Script| {
         let mut editions = spec.script.iter().chain(spec.by_version.values());
-        let has_same_steps = |current: &Script| steps_without_notes(current).eq(steps_without_notes(played));
+        let has_same_steps = |current: &ScriptFile| steps_without_notes(current).eq(steps_without_notes(played));
         finished_without_failures(played) && played.screen_wait == ScreenWait::Settled && editions.any(has_same_steps)
     };
     let played = published.as_ref().and_then(|recorded| recorded.end.lesson());
@@ -171,8 +171,8 @@ pub(super) async fn record_for_publishing(
 pub(super) fn describe_failure(recorded: Option<&Recording>) -> String {
     let script = recorded.and_then(|recorded| recorded.end.lesson());
     let failed_step = script.and_then(|script| {
-        let at = script.results.iter().position(|result| !result.ok)?;
-        let result = script.results[at].describe(&script.steps[at]);
+        let at = script.playback.results.iter().position(|result| !result.ok)?;
+        let result = script.playback.results[at].describe(&script.steps[at]);
         Some(format!(
             "a step has failed at text {}: {result}",
             script.page_number_of_step(at).max(1)
@@ -181,7 +181,7 @@ pub(super) fn describe_failure(recorded: Option<&Recording>) -> String {
     failed_step.unwrap_or_else(|| "the lesson has failed; `replab play` with --headless shows where".to_owned())
 }
 
-fn steps_without_notes(script: &Script) -> impl Iterator<Item = Step> {
+fn steps_without_notes(script: &ScriptFile) -> impl Iterator<Item = Step> {
     script.steps.iter().cloned().map(|step| Step { note: None, ..step })
 }
 
@@ -190,16 +190,16 @@ fn finished_without_failures(played: &Script) -> bool {
     played.is_over() && failed == 0
 }
 
-fn page_file_name(script: &Script) -> String {
+fn page_file_name(script: &ScriptFile) -> String {
     format!("{}.html", script.file_stem())
 }
 
-fn recording_file_name(script: &Script) -> String {
+fn recording_file_name(script: &ScriptFile) -> String {
     format!("{}.{}", script.file_stem(), recorder::EXTENSION)
 }
 
 /// Writes the recording for students, as readable as the page.
-fn publish_recording(dir: &Path, script: &Script, recorded: &Recording) -> Result<()> {
+fn publish_recording(dir: &Path, script: &ScriptFile, recorded: &Recording) -> Result<()> {
     let recording = dir.join(recording_file_name(script));
     let is_earlier_run = |earlier: Recording| {
         let is_same_lesson = |played: &Script| !played.interactive && played.file_stem() == script.file_stem();

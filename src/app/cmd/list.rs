@@ -2,7 +2,7 @@
 
 use color_eyre::eyre::Result;
 use replab_data::text::{escape_keeping_newlines, joined};
-use replab_lesson::script::Script;
+use replab_lesson::script::ScriptFile;
 use replab_recording::{Header, shipped};
 use replab_scenario::Scenario;
 use replab_scenario::course::CourseLesson;
@@ -16,7 +16,7 @@ use crate::app::{paths, progress, recorder};
 use crate::cli::{GlobalOptions, exit};
 
 /// The lessons whose recordings ship with replab, by name.
-pub(in crate::app) fn recorded_lessons() -> impl Iterator<Item = (&'static str, Script)> {
+pub(in crate::app) fn recorded_lessons() -> impl Iterator<Item = (&'static str, ScriptFile)> {
     shipped::SHIPPED
         .iter()
         .filter_map(|(name, _)| Some((*name, replab_scenario::load(name).ok()?.script)))
@@ -152,7 +152,7 @@ pub(crate) async fn list_lessons(common: &GlobalOptions, only_progress: bool) ->
         text += &format!("{}{} of {} lessons played\n", rows.concat(), rows.len(), lessons.len());
     } else {
         let row = |&(lesson, file): &(&CourseLesson, &Scenario)| {
-            let Script { title, summary, .. } = &file.script;
+            let ScriptFile { title, summary, .. } = &file.script;
             let minutes = file.minutes.map_or(String::new(), |n| format!(", {n} min"));
             let remarks = [
                 saved

@@ -67,7 +67,7 @@ struct Reading {
 impl Reading {
     /// Takes this state for the frame, unless it is too late or no longer fits the text.
     fn follow(&mut self, lab: &Lab) {
-        let screen = lab.script().and_then(|script| script.text_screen);
+        let screen = lab.script().and_then(|script| script.playback.text_screen);
         if let Some(screen) = screen
             && !self.is_up_to_date
         {
@@ -143,30 +143,33 @@ impl<'a> FrameCapture<'a> {
         };
 
         let is_reading = matches!(
-            script.progress,
+            script.playback.progress,
             StepProgress::Reading(_) | StepProgress::Asking(_) | StepProgress::Refreshing { .. }
         );
-        if let Some(finished) = self.reading.take_if(|reading| !is_reading || reading.step != script.at) {
+        if let Some(finished) = self
+            .reading
+            .take_if(|reading| !is_reading || reading.step != script.playback.at)
+        {
             self.add_pause_point(finished.step, &finished.lab);
         }
         // The text may end before the next frame.
         if let Some(reading) = &mut self.reading
-            && script.text_screen.is_some_and(|screen| screen.is_up_to_date)
+            && script.playback.text_screen.is_some_and(|screen| screen.is_up_to_date)
         {
             reading.follow(lab);
         }
 
         // The learner went back, or the lab is fast-forwarding to another step and no text is read.
-        if script.at + 1 < self.steps_seen || script.is_fast_forwarding() {
-            self.steps_seen = script.at;
+        if script.playback.at + 1 < self.steps_seen || script.is_fast_forwarding() {
+            self.steps_seen = script.playback.at;
         }
 
-        let started = script.results.len().min(script.at);
+        let started = script.playback.results.len().min(script.playback.at);
         let passed_texts: Vec<usize> = (self.steps_seen..started)
             .filter(|step| script.steps.get(*step).is_some_and(Step::is_text))
             .collect();
         self.steps_seen = self.steps_seen.max(started);
-        let starts_reading = is_reading && self.steps_seen == script.at && !script.is_fast_forwarding();
+        let starts_reading = is_reading && self.steps_seen == script.playback.at && !script.is_fast_forwarding();
 
         let entries = lab.shared.journal.total_entries_written();
         let has_new_entry = self.entries_seen != entries;
@@ -180,7 +183,8 @@ impl<'a> FrameCapture<'a> {
 
         // The first text that was passed, and the lab as a reader would have seen it there.
         let at_first_text = passed_texts.first().map(|first| (*first, at_next_text()));
-        let at_first_text = at_first_text.filter(|(first, lab)| lab.script().is_some_and(|script| script.at >= *first));
+        let at_first_text =
+            at_first_text.filter(|(first, lab)| lab.script().is_some_and(|script| script.playback.at >= *first));
         if self.reading.is_none() && !script.is_fast_forwarding() {
             self.step_through_new_trace(at_first_text.as_ref().map_or(lab, |(_, lab)| lab));
         }
@@ -196,7 +200,7 @@ impl<'a> FrameCapture<'a> {
 
         if starts_reading {
             self.reading = Some(Reading {
-                step: script.at,
+                step: script.playback.at,
                 lab: lab.clone(),
                 is_up_to_date: false,
             });
@@ -316,7 +320,7 @@ impl<'a> FrameCapture<'a> {
 
 /// Whether the lab only waits for the learner. A page skips that time.
 fn is_idle(script: &Script) -> bool {
-    script.is_over() || matches!(script.progress, StepProgress::AwaitingLearner(_))
+    script.is_over() || matches!(script.playback.progress, StepProgress::AwaitingLearner(_))
 }
 
 fn is_tracing(lab: &Lab) -> bool {

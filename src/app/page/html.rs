@@ -268,13 +268,18 @@ pub(in crate::app) fn write_poll(page: &mut Markup, poll: &Poll) {
 /// The shell commands that belong to a text of a recording.
 fn write_transcript_of_text(page: &mut Markup, script: &Script, text_step: usize) {
     let entries: Vec<TranscriptEntry> = script.transcript_of_text(text_step).cloned().collect();
-    write_transcript(page, &entries, text_step);
+    let is_before_text = entries
+        .first()
+        .is_some_and(|first| script.step_index(first.step) < Some(text_step));
+    write_transcript(page, &entries, is_before_text);
 }
 
-/// Shell commands below the text of this step, each with its output.
-pub(in crate::app) fn write_transcript(page: &mut Markup, entries: &[TranscriptEntry], text_step: usize) {
-    let Some(first) = entries.first() else { return };
-    let caption = if first.step < text_step {
+/// Shell commands below a text, each with its output.
+pub(in crate::app) fn write_transcript(page: &mut Markup, entries: &[TranscriptEntry], is_before_text: bool) {
+    if entries.is_empty() {
+        return;
+    }
+    let caption = if is_before_text {
         "Before this, in the shell"
     } else {
         "In the shell"

@@ -1,6 +1,6 @@
 //! What the learner's progress means for a stage of the core path.
 
-use replab_lesson::script::{Drill, Script};
+use replab_lesson::script::{Drill, ScriptFile};
 use replab_scenario::course::{Course, Stage};
 use replab_ui::saved_progress::StageStatus;
 
@@ -8,7 +8,7 @@ use super::CourseProgress;
 
 impl CourseProgress {
     /// What to say at the end of this lesson. None in the middle of a stage, unless the lesson has just completed it.
-    pub(super) fn stage_status(&self, script: &Script, course: &Course) -> Option<StageStatus> {
+    pub(super) fn stage_status(&self, script: &ScriptFile, course: &Course) -> Option<StageStatus> {
         let stage = course.stage_of(&script.name)?;
         let lesson = course.lesson_of(&script.name)?;
         let is_last = course.lessons_in(stage).last() == Some(lesson);
@@ -25,7 +25,7 @@ impl CourseProgress {
 
     /// The stage from which the learner arrives at this lesson: they have just worked on another of its lessons, or have
     /// finished some of them but not this one.
-    pub(super) fn stage_of_arrival<'a>(&self, script: &Script, course: &'a Course) -> Option<&'a Stage> {
+    pub(super) fn stage_of_arrival<'a>(&self, script: &ScriptFile, course: &'a Course) -> Option<&'a Stage> {
         let stage = course.stage_of(&script.name)?;
         let lesson = course.lesson_of(&script.name)?;
         let is_new = self.of(lesson).is_none();
@@ -37,7 +37,7 @@ impl CourseProgress {
 
     /// The seeds from which a drill draws: those with a cause that the learner's stage has taught, or else all. Causes
     /// that the learner hasn't met come first.
-    pub(crate) fn seeds_to_draw(&self, script: &Script, course: &Course) -> Vec<u64> {
+    pub(crate) fn seeds_to_draw(&self, script: &ScriptFile, course: &Course) -> Vec<u64> {
         let count = script.drill.as_ref().map_or(0, |drill| drill.variants.len());
         let seeds = match self.stage_of_arrival(script, course) {
             Some(stage) if !stage.seeds.is_empty() => stage.seeds.clone(),
@@ -78,7 +78,7 @@ mod tests {
         }
     }
 
-    fn script(number: &str) -> Script {
+    fn script(number: &str) -> ScriptFile {
         replab_scenario::load(number).unwrap().script
     }
 

@@ -27,7 +27,7 @@ enum Position {
 
 impl Position {
     fn of(script: &Script, lab: &str, course: &Course) -> Self {
-        if script.is_over() && script.results.len() == script.steps.len() {
+        if script.is_over() && script.playback.results.len() == script.steps.len() {
             return Self::End;
         }
         if !can_be_resumed(script, course) {
@@ -37,7 +37,7 @@ impl Position {
         let bookmark = script.bookmark(lab);
         // A drill keeps its fault until the learner has named the cause.
         let is_worth_keeping = match script.drill {
-            Some(_) => !script.answers.contains_key(&(script.goal_step_of_task(0) + 1)),
+            Some(_) => script.answer_to(script.goal_step_of_task(0) + 1).is_none(),
             None => bookmark.has_work(),
         };
         if is_worth_keeping {
@@ -85,7 +85,7 @@ impl ProgressTracker {
     ) -> Option<String> {
         let script = lab
             .lesson()
-            .filter(|script| script.interactive && script.jump.is_none())?;
+            .filter(|script| script.interactive && script.playback.jump.is_none())?;
         let position = Position::of(script, &lab.shared.lab, course);
         let latest = latest_lesson(script, &position, course);
 
@@ -115,7 +115,7 @@ impl ProgressTracker {
         let has_tick_to_earn = course.lesson_of(&script.name).is_some();
         match &self.saved {
             _ if self.failed_at.is_some() => SavedProgress::Failed,
-            Position::End if has_tick_to_earn && !script.skipped_texts.is_empty() => SavedProgress::Incomplete,
+            Position::End if has_tick_to_earn && script.has_skipped_texts() => SavedProgress::Incomplete,
             Position::End => SavedProgress::NothingToReport,
             Position::Unfinished(bookmark) if bookmark.has_work() => {
                 SavedProgress::ResumesAt(script.step_of_bookmark(bookmark))
@@ -160,7 +160,7 @@ impl ProgressTracker {
 /// None for a lesson outside the course, and for a mere glance at a lesson's first text.
 fn latest_lesson(script: &Script, position: &Position, course: &Course) -> Option<LatestLesson> {
     let lesson = course.lesson_of(&script.name)?;
-    let has_passed_text = script.steps.iter().take(script.at).any(Step::is_text);
+    let has_passed_text = script.steps.iter().take(script.playback.at).any(Step::is_text);
     has_passed_text.then(|| LatestLesson {
         name: lesson.name.clone(),
         is_over: *position == Position::End,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use replab_lab::Lab;
-use replab_lesson::script::{QuizQuestion, Revision, Script};
+use replab_lesson::script::{QuizQuestion, Revision, ScriptFile};
 use replab_ui::class::{ClassStatus, PairProgress, Poll};
 use serde::{Deserialize, Serialize};
 
@@ -97,11 +97,15 @@ impl Audience {
         }
 
         let asking = lab.script().filter(|script| script.is_awaiting_answer());
-        self.open_question =
-            asking.and_then(|script| Some((script.at, script.question_at_step(script.at)?.choices.len())));
+        self.open_question = asking.and_then(|script| {
+            Some((
+                script.playback.at,
+                script.question_at_step(script.playback.at)?.choices.len(),
+            ))
+        });
     }
 
-    fn read_lesson(&mut self, script: &Script) {
+    fn read_lesson(&mut self, script: &ScriptFile) {
         let question = |at: usize| Some((at, script.question_at_step(at)?.clone()));
         script.file_stem().clone_into(&mut self.lesson);
         self.texts = (0..script.steps.len())
@@ -111,7 +115,7 @@ impl Audience {
     }
 
     /// A question keeps its votes, unless its choices have changed.
-    pub(super) fn follow_revision(&mut self, revision: &Revision, script: &Script) {
+    pub(super) fn follow_revision(&mut self, revision: &Revision, script: &ScriptFile) {
         let new_step = |step: usize| {
             let at = revision.new_index_of(step)?;
             (script.question_at_step(at)?.choices == self.questions.get(&step)?.choices).then_some(at)

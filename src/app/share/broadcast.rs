@@ -180,7 +180,7 @@ impl Broadcast {
             return;
         };
 
-        event.asks = script.is_awaiting_answer().then_some(script.at);
+        event.asks = script.is_awaiting_answer().then_some(script.playback.at);
         event.metrics = std::mem::take(&mut words.metrics);
         event.losses = std::mem::take(&mut words.losses);
 
@@ -191,8 +191,9 @@ impl Broadcast {
             html::write_poll(&mut article, &poll);
         }
 
-        for part in commands.chunk_by(|a, b| (a.step < step) == (b.step < step)) {
-            html::write_transcript(&mut article, part, step);
+        let is_before_text = |entry: &TranscriptEntry| script.step_index(entry.step) < Some(step);
+        for part in commands.chunk_by(|a, b| is_before_text(a) == is_before_text(b)) {
+            html::write_transcript(&mut article, part, is_before_text(&part[0]));
         }
 
         let text = Some(article.finish());
@@ -210,7 +211,7 @@ fn lessons_own_commands(lab: &Lab, secrets: &[&Secret]) -> Vec<TranscriptEntry> 
         return Vec::new();
     };
 
-    let mut entries = script.shown_transcript().to_vec();
+    let mut entries: Vec<TranscriptEntry> = script.shown_transcript().into_iter().cloned().collect();
     for entry in &mut entries {
         let public_line = |line| {
             if may_reveal_password(line, secrets) {
@@ -222,13 +223,15 @@ fn lessons_own_commands(lab: &Lab, secrets: &[&Secret]) -> Vec<TranscriptEntry> 
         entry.output = joined(entry.output.lines().map(public_line), "\n");
     }
 
-    let to_type = script.lines_to_type(lab.first_group().state()).into_iter();
-    entries.extend(to_type.map(|line| TranscriptEntry {
-        step: script.at,
-        node: line.node,
-        script: line.script,
-        output: String::new(),
-    }));
+    if let Some(step) = script.current_step_id() {
+        let to_type = script.lines_to_type(lab.first_group().state()).into_iter();
+        entries.extend(to_type.map(|line| TranscriptEntry {
+            step,
+            node: line.node,
+            script: line.script,
+            output: String::new(),
+        }));
+    }
     entries
 }
 

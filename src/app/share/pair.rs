@@ -118,7 +118,7 @@ impl PairReporter {
     pub(super) fn sync_lesson_progress(&mut self, lab: &Lab) {
         let Some(script) = lab.lesson() else { return };
         let mut progress = self.progress.borrow().clone();
-        if self.lab != lab.shared.lab || script.jump.is_some() {
+        if self.lab != lab.shared.lab || script.playback.jump.is_some() {
             self.lab.clone_from(&lab.shared.lab);
             progress = PairProgress {
                 lesson: script.file_stem().to_owned(),
@@ -139,8 +139,8 @@ impl PairReporter {
         }
 
         // A jump makes the lab complete the goals that it passes.
-        progress.saw_solution |= script.showing_solution
-            || (reached > 0 && !script.skipped_texts.is_empty() && progress.commands.is_empty());
+        progress.saw_solution |= script.playback.showing_solution
+            || (reached > 0 && script.has_skipped_texts() && progress.commands.is_empty());
 
         let (text_number, _) = script.page_number_and_total();
         progress.text = text_number;

@@ -26,9 +26,9 @@ pub(super) fn hash_answer(question: &QuizQuestion, choice: usize) -> u64 {
 }
 
 pub(super) fn first_answers(script: &Script) -> Vec<u64> {
-    let records = script.learner.steps.iter();
-    records
-        .filter_map(|(step, record)| Some(hash_answer(script.question_at_step(*step)?, record.first_answer?)))
+    script
+        .step_records()
+        .filter_map(|(step, record)| Some(hash_answer(script.question_at_step(step)?, record.first_answer?)))
         .take(MAX_ANSWERS)
         .collect()
 }

@@ -23,7 +23,7 @@ pub(super) fn add_points(
     let mut max_total = 0;
     for ((entry, lesson), scenario) in entries.iter_mut().zip(&course.lessons).zip(scenarios) {
         let score = own.get(&lesson.name);
-        let max_points = LearnerReport::from_script(&scenario.script, Stamp(0)).max_points;
+        let max_points = LearnerReport::from_script(&scenario.script.clone().into(), Stamp(0)).max_points;
         // The student may have played an edition with more points than today's.
         let max_points = max_points.max(score.map_or(0, |score| score.max_points));
         if course.is_assigned(lesson) {

@@ -56,10 +56,10 @@ fn is_measuring(lab: &Lab) -> bool {
 /// A task doesn't count, because the lesson watches its goal and its forbidden conditions.
 fn waits_for_reader(script: &Script) -> bool {
     let waits = matches!(
-        script.progress,
+        script.playback.progress,
         StepProgress::Reading(_) | StepProgress::Asking(_) | StepProgress::AwaitingLearner(_)
     );
-    script.is_over() || (waits && script.autoplay_since.is_none())
+    script.is_over() || (waits && script.playback.autoplay_since.is_none())
 }
 
 #[cfg(test)]
@@ -68,17 +68,16 @@ mod tests {
     use replab_data::nodes::sample::Observation;
     use replab_data::nodes::topology::Topology;
     use replab_lab::messages::Msg;
-    use replab_lesson::script::Step;
+    use replab_lesson::script::{ScriptFile, Step};
 
     use super::*;
 
     fn lab_in(progress: StepProgress) -> Lab {
         let mut lab = Lab::default();
         lab.shared.stage = LabStage::Live;
-        lab.set_lesson(Some(Script {
-            progress,
-            ..Script::new("a", "A lesson", "", vec![Step::default()])
-        }));
+        let mut script = Script::from(ScriptFile::new("a", "A lesson", "", vec![Step::default()]));
+        script.playback.progress = progress;
+        lab.set_lesson(Some(script));
         lab
     }
 

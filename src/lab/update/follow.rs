@@ -45,7 +45,7 @@ pub(super) fn follow_remaining_decisions(lab: &mut Lab) {
 
 pub(super) fn scores_of(lab: &Lab) -> Scores {
     let script = lab.lesson();
-    script.map_or_default(|script| script.learner.steps.clone())
+    script.map_or_default(|script| script.step_records().collect())
 }
 
 /// A live lab stores how a message has changed the scores. A replay discards those changes, and makes the recorded ones.
@@ -56,7 +56,7 @@ pub(super) fn decide_scores(lab: &mut Lab, before: Scores) {
     };
 
     if !shared.decisions.is_following() {
-        for (&step, &record) in &script.learner.steps {
+        for (step, record) in script.step_records() {
             if before.get(&step) != Some(&record) {
                 shared.decisions.decide(Decision::Scored { step, record });
             }
@@ -64,13 +64,13 @@ pub(super) fn decide_scores(lab: &mut Lab, before: Scores) {
         return;
     }
 
-    script.learner.steps = before;
+    script.set_step_records(before);
     while let Some(decision) = shared.decisions.take_next_recorded() {
         if let Decision::Scored { step, record } = decision
             && step < script.steps.len()
             && record.is_plausible()
         {
-            script.learner.steps.insert(step, record);
+            script.set_step_record(step, record);
         } else {
             return shared.report_drift("a score doesn't fit its lesson");
         }

@@ -79,7 +79,7 @@ pub(super) fn complete_operation(
     };
     model.shared.record_result(id, failure);
     record_sql_result(model, id, &outcome);
-    let mut script = lesson.filter(|lesson| !lesson.is_suspended);
+    let mut script = lesson.filter(|lesson| !lesson.playback.is_suspended);
     if let Some(script) = &mut script {
         record_for_lesson(script, &op, &outcome);
     }
@@ -186,7 +186,7 @@ fn record_sql_result(model: &mut ModelMut, id: OpId, outcome: &OpOutcome) {
 fn record_for_lesson(script: &mut Script, op: &Op, outcome: &OpOutcome) {
     let Some(command) = &op.command else { return };
     match (op.origin, &outcome.result, command.shell_line()) {
-        (CommandOrigin::User, Err(why), _) => script.last_error = Some(format!("{command}: {why}")),
+        (CommandOrigin::User, Err(why), _) => script.playback.last_error = Some(format!("{command}: {why}")),
         (CommandOrigin::Script, Ok(OpOutput::Printed(output)), Some(line)) => script.record_output(line, output),
         (CommandOrigin::Script, Err(why), Some(line)) => script.record_output(line, why.printed_output()),
         _ => {}

@@ -20,8 +20,8 @@ impl LessonRunner<'_> {
     pub(super) fn mark_action_start(&mut self) {
         let now = self.now();
         let script = &mut *self.script;
-        script.action_started_at = now;
-        script.interfering_command = None;
+        script.playback.action_started_at = now;
+        script.playback.interfering_command = None;
         self.update_policy();
     }
 
@@ -43,13 +43,13 @@ impl LessonRunner<'_> {
     /// Moves the step to this command or attempt; `ops` is None until it is submitted.
     pub(super) fn move_to_command_index(&mut self, index: usize, ops: Option<Vec<OpId>>) -> bool {
         let since = self.step_started_at();
-        self.script.progress = StepProgress::Running { index, ops, since };
+        self.script.playback.progress = StepProgress::Running { index, ops, since };
         true
     }
 
     /// Starts these commands, all at once, and waits until they are done.
     pub(super) fn run_commands(&mut self, commands: &[Command]) -> bool {
-        let Some(ops) = self.script.progress.submitted_ops() else {
+        let Some(ops) = self.script.playback.progress.submitted_ops() else {
             return !self.waits_for_last_rows(commands) && self.start_commands(commands);
         };
 
@@ -71,14 +71,14 @@ impl LessonRunner<'_> {
             }
         }
 
-        self.move_to_command_index(self.script.progress.command_or_attempt_index() + 1, None)
+        self.move_to_command_index(self.script.playback.progress.command_or_attempt_index() + 1, None)
     }
 
     fn start_commands(&mut self, commands: &[Command]) -> bool {
-        let index = self.script.progress.command_or_attempt_index();
+        let index = self.script.playback.progress.command_or_attempt_index();
         if index == 0 {
             self.mark_action_start();
-            self.script.goal.is_learners_attempt = false;
+            self.script.playback.goal.is_learners_attempt = false;
         }
 
         let mut all_ops = Vec::new();
@@ -151,8 +151,8 @@ impl LessonRunner<'_> {
             Some(part) => self
                 .fail_step_or_offer_rebuild(format!("nothing was refused; expected a refusal containing \"{part}\"")),
             None if self.current_step().has_target_state() => {
-                self.script.goal.readings.clear();
-                self.script.progress = StepProgress::Watching {
+                self.script.playback.goal.readings.clear();
+                self.script.playback.progress = StepProgress::Watching {
                     since: self.now(),
                     held: None,
                 };
@@ -172,7 +172,7 @@ impl LessonRunner<'_> {
 
         let script = &*self.script;
         let is_learners_turn = self.current_step().by_learner && script.is_interactive();
-        let may_try_again = script.goal.is_learners_attempt;
+        let may_try_again = script.playback.goal.is_learners_attempt;
         let has_other_words = self.cluster.shared.has_old_rule(OldRule::RefusalsHaveOtherWords);
         match self.current_step().refused.clone() {
             Some(part) if why.contains(&part) || has_other_words => {
@@ -181,7 +181,7 @@ impl LessonRunner<'_> {
             Some(part) => self.fail_step_or_offer_rebuild(format!("{why}; \"{part}\" was the expected reason")),
             None if is_learners_turn && may_try_again => {
                 self.log_to_journal(Tone::Warn, format!("{why}; try again, or `[` restarts the chapter"));
-                self.script.last_error = Some(why);
+                self.script.playback.last_error = Some(why);
                 self.keep_step_waiting(StepProgress::AwaitingLearner(self.now()))
             }
             None if !is_learners_turn && self.suspend_if_learner_deviated() => {

@@ -37,9 +37,9 @@ impl LessonRunner<'_> {
         match self.poll_conditions(&[condition], within_ms, hold_for_ms) {
             WatchResult::Pending => false,
             WatchResult::Held(evidence) => {
-                let step = self.script.at;
+                let step = self.script.playback.at;
                 let continues = self.finish_with_summary(true, evidence.detail, evidence.wording);
-                if let Some(result) = self.script.results.get_mut(step) {
+                if let Some(result) = self.script.playback.results.get_mut(step) {
                     result.log_line = evidence.log_line;
                 }
                 continues
@@ -57,7 +57,7 @@ impl LessonRunner<'_> {
 
         let stops = self.script.interactive || matches!(self.current_step().kind, StepKind::Wait { .. });
         let continues = self.is_step_in_shown_solution() || !stops;
-        let interference = self.script.interfering_command.as_ref();
+        let interference = self.script.playback.interfering_command.as_ref();
         let cause = interference.map_or(String::new(), |command| {
             format!("; `{command}` was not part of the lesson")
         });
@@ -107,7 +107,7 @@ impl LessonRunner<'_> {
             .map(|(c, (_, value))| (c, value))
             .collect();
 
-        let paused_at = self.script.goal.paused_at.take();
+        let paused_at = self.script.playback.goal.paused_at.take();
         let paused_ms = paused_at.map_or(0, |at| now.ms_since(at));
         let held_since = self.held_since().map_or(now, |held| held.plus_ms(paused_ms));
         let waited = now.ms_since(since);
@@ -134,7 +134,7 @@ impl LessonRunner<'_> {
     }
 
     pub(super) fn held_since(&self) -> Option<Stamp> {
-        if let StepProgress::Watching { held, .. } = self.script.progress {
+        if let StepProgress::Watching { held, .. } = self.script.playback.progress {
             held
         } else {
             None
@@ -151,7 +151,7 @@ impl LessonRunner<'_> {
         }
 
         let now = self.now();
-        let paused_at = *self.script.goal.paused_at.get_or_insert(now);
+        let paused_at = *self.script.playback.goal.paused_at.get_or_insert(now);
         self.keep_step_waiting(StepProgress::Watching { since, held });
         now.ms_since(paused_at) < LONGEST_PAUSE_MS
     }
@@ -237,7 +237,7 @@ impl LessonRunner<'_> {
         let excerpt_of = |node: &Node| {
             let last = node.logs.iter().skip(node.logs.len().saturating_sub(max_lines));
             let lines: Vec<String> = last
-                .filter(|logged| logged.at >= self.script.action_started_at)
+                .filter(|logged| logged.at >= self.script.playback.action_started_at)
                 .map(format_log_line)
                 .collect();
             (!lines.is_empty()).then(|| format!("; {} logged last: {}", node.name, lines.join(" | ")))

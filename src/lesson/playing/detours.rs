@@ -25,17 +25,17 @@ pub(super) fn record_command(
     if shared.has_old_rule(OldRule::DetoursAreKept) {
         return;
     }
-    script.learner_acted = true;
+    script.playback.learner_acted = true;
     if !is_detour(script, command) {
         return;
     }
 
     let is_undone = |earlier: &DetourCommand| earlier.undo.as_ref() == Some(command);
-    if let Some(undone) = script.detour.iter().position(is_undone) {
-        script.detour.remove(undone);
+    if let Some(undone) = script.playback.detour.iter().position(is_undone) {
+        script.playback.detour.remove(undone);
         return;
     }
-    script.detour.push(DetourCommand {
+    script.playback.detour.push(DetourCommand {
         at,
         undo: undo.cloned(),
         statement: command.sql().and(ops.first().copied()),
@@ -54,7 +54,7 @@ fn is_detour(script: &Script, command: &Command) -> bool {
 
 /// Forgets the statements that have ended without changing anything, such as a query or a write to a standby.
 pub(super) fn forget_harmless_statements(script: &mut Script, shared: &Shared) {
-    script.detour.retain_mut(|command| {
+    script.playback.detour.retain_mut(|command| {
         let Some(op) = command.statement.take_if(|op| !shared.ops.contains_key(op)) else {
             return true;
         };

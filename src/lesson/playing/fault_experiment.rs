@@ -9,7 +9,7 @@ use crate::script::{FaultTest, FaultTestRun};
 impl LessonRunner<'_> {
     pub(super) fn start_fault_test(&mut self, index: usize) {
         let test = self.current_step().fault_tests.get(index);
-        self.script.goal.test.fault = test.map(|test| FaultTestRun {
+        self.script.playback.goal.test.fault = test.map(|test| FaultTestRun {
             index,
             commands: test.fault.clone().into(),
             ..FaultTestRun::default()
@@ -19,7 +19,7 @@ impl LessonRunner<'_> {
 
     /// Advances the running experiment, if there is one. At its end, it leaves a result like any other experiment.
     pub(super) fn poll_fault_test(&mut self) {
-        let Some(mut run) = self.script.goal.test.fault.clone() else {
+        let Some(mut run) = self.script.playback.goal.test.fault.clone() else {
             return;
         };
         let Some(test) = self.current_step().fault_tests.get(run.index).cloned() else {
@@ -48,12 +48,12 @@ impl LessonRunner<'_> {
                 Err(why) => run.conclude(&test, Err(TestFailure::inconclusive(&format!("{command}: {why}")))),
             }
         } else if run.result.is_some() {
-            let state = &mut self.script.goal.test;
+            let state = &mut self.script.playback.goal.test;
             state.result = run.result;
             state.fault = None;
             return;
         } else {
-            self.poll_queries_of(self.script.at);
+            self.poll_queries_of(self.script.playback.at);
             match self.poll_conditions(&test.conditions, test.within_ms, test.during_ms) {
                 WatchResult::Pending => {}
                 WatchResult::Held(_) => run.conclude(&test, Ok(())),
@@ -62,7 +62,7 @@ impl LessonRunner<'_> {
                 }
             }
         }
-        self.script.goal.test.fault = Some(run);
+        self.script.playback.goal.test.fault = Some(run);
     }
 }
 

@@ -23,7 +23,7 @@ struct FoundFeedback {
 
 impl LessonRunner<'_> {
     pub(super) fn refresh_feedback(&mut self) {
-        let is_at_work = self.script.has_open_task() || self.script.learner_acted;
+        let is_at_work = self.script.has_open_task() || self.script.playback.learner_acted;
         if !self.script.is_interactive() || !is_at_work {
             return;
         }
@@ -35,19 +35,29 @@ impl LessonRunner<'_> {
             },
             None => self.poll_feedback_entries(),
         };
-        self.script.goal.feedback = found.sentence;
-        self.script.goal.is_feedback_general = found.is_general;
+        self.script.playback.goal.feedback = found.sentence;
+        self.script.playback.goal.is_feedback_general = found.is_general;
     }
 
     /// Checks the nodes' configuration files. Returns the first syntax error or forgotten reload that is known.
     fn poll_config_files(&mut self) -> Option<String> {
         let nodes = self.nodes_whose_files_may_change()?;
-        self.script.goal.config_readings.retain(|node, _| nodes.contains(node));
+        self.script
+            .playback
+            .goal
+            .config_readings
+            .retain(|node, _| nodes.contains(node));
 
         let mut problem = None;
         for (number, node) in nodes.into_iter().enumerate() {
             let run = self.new_run(Polled::ConfigFiles(number));
-            let reading = self.script.goal.config_readings.entry(node.clone()).or_default();
+            let reading = self
+                .script
+                .playback
+                .goal
+                .config_readings
+                .entry(node.clone())
+                .or_default();
             if problem.is_none() {
                 problem = sentence_in(reading).map(|sentence| format!("on {node}, {sentence}"));
             }
@@ -85,8 +95,9 @@ impl LessonRunner<'_> {
 
     /// Polls the step's entries up to the first one that has a sentence. The queries of later entries aren't run.
     fn poll_feedback_entries(&mut self) -> FoundFeedback {
-        let entries = &self.script.steps[self.script.at].feedback;
+        let entries = &self.script.file.steps[self.script.playback.at].feedback;
         self.script
+            .playback
             .goal
             .feedback_readings
             .resize_with(entries.len(), QueryReading::default);
@@ -96,7 +107,7 @@ impl LessonRunner<'_> {
         for (number, entry) in entries.iter().enumerate() {
             let applies = found.sentence.is_none() && entry.when.iter().all(|condition| self.check(condition).0);
             let run = self.new_run(Polled::FeedbackEntry(number));
-            let reading = &mut self.script.goal.feedback_readings[number];
+            let reading = &mut self.script.playback.goal.feedback_readings[number];
 
             match &entry.source {
                 _ if !applies => reading.answer = None,
@@ -116,7 +127,7 @@ impl LessonRunner<'_> {
 
         // A later entry may only be true if the earlier ones have nothing to say.
         if lacks_answer {
-            let shown = self.script.goal.feedback.clone();
+            let shown = self.script.playback.goal.feedback.clone();
             found.sentence = Some(shown.unwrap_or_else(|| NO_ANSWER_YET.to_owned()));
         }
         found

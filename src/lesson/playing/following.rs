@@ -19,10 +19,12 @@ impl LessonRunner<'_> {
         let script = &*self.script;
         #[expect(clippy::wildcard_enum_match_arm, reason = "no other decision moves a lesson")]
         match *decision {
-            Decision::StepEnded { step, ok } if step == script.at && !script.is_over() => self.end_step_as_recorded(ok),
+            Decision::StepEnded { step, ok } if step == script.playback.at && !script.is_over() => {
+                self.end_step_as_recorded(ok)
+            }
             Decision::LessonStopped => self.stop_lesson(),
             Decision::Jumped { to } if to <= script.steps.len() => self.start_jump(to, ""),
-            Decision::SolutionShown { step } if step <= script.results.len() => self.go_back_to_solution(step),
+            Decision::SolutionShown { step } if step <= script.playback.results.len() => self.go_back_to_solution(step),
             _ => self
                 .cluster
                 .shared
@@ -31,26 +33,26 @@ impl LessonRunner<'_> {
     }
 
     pub(super) fn is_ahead_of_recording(&self) -> bool {
-        self.script.is_ahead_of_recording && self.cluster.shared.decisions.is_following()
+        self.script.playback.is_ahead_of_recording && self.cluster.shared.decisions.is_following()
     }
 
     /// Stops playing the current step, so that it doesn't propose the same again after every message.
     pub(super) fn wait_for_recording(&mut self, result: Option<StepResult>) {
         let since = self.now();
         let script = &mut *self.script;
-        if script.progress == StepProgress::NotStarted {
-            script.progress = StepProgress::Watching { since, held: None };
+        if script.playback.progress == StepProgress::NotStarted {
+            script.playback.progress = StepProgress::Watching { since, held: None };
         }
-        script.is_ahead_of_recording = true;
-        script.proposed_result = script.proposed_result.take().or(result);
+        script.playback.is_ahead_of_recording = true;
+        script.playback.proposed_result = script.playback.proposed_result.take().or(result);
     }
 
     fn end_step_as_recorded(&mut self, ok: bool) {
         let was_goal = self.script.has_open_task();
         let script = &mut *self.script;
-        let proposed = script.proposed_result.take();
+        let proposed = script.playback.proposed_result.take();
         if ok {
-            script.mistake = None;
+            script.playback.mistake = None;
         }
 
         let detail = if ok { "" } else { "it failed in the recorded lab" };

@@ -23,7 +23,7 @@ pub(super) enum Polled {
 
 /// Stores the answer to a run, unless its step is over.
 pub fn on_goal_answer(script: &mut Script, now: Stamp, run: QueryRun, answer: Result<String, String>) {
-    let goal = &mut script.goal;
+    let goal = &mut script.playback.goal;
     let of_feedback = goal
         .feedback_readings
         .iter_mut()
@@ -48,23 +48,24 @@ pub(super) fn start_if_due(reading: &mut QueryReading, run: QueryRun) -> bool {
 impl LessonRunner<'_> {
     /// Starts the current step's queries that are due, and notes which of its conditions hold.
     pub(super) fn refresh_goal(&mut self) {
-        self.poll_queries_of(self.script.at);
+        self.poll_queries_of(self.script.playback.at);
         let conditions = self.current_step().conditions().iter();
-        self.script.met = conditions.map(|condition| self.check(condition).0).collect();
+        self.script.playback.met = conditions.map(|condition| self.check(condition).0).collect();
         self.refresh_feedback();
     }
 
     /// Starts this step's queries that are due.
     pub(super) fn poll_queries_of(&mut self, step: usize) {
-        let queries = self.script.steps[step].queries_during(self.script.goal.test.fault.as_ref());
+        let queries = self.script.file.steps[step].queries_during(self.script.playback.goal.test.fault.as_ref());
         self.script
+            .playback
             .goal
             .readings
             .resize_with(queries.len(), QueryReading::default);
 
         for (number, query) in queries.iter().enumerate() {
             let run = self.new_run(Polled::GoalQuery(number));
-            if start_if_due(&mut self.script.goal.readings[number], run) {
+            if start_if_due(&mut self.script.playback.goal.readings[number], run) {
                 self.effects.push(self.query_effect(run, query));
             }
         }
@@ -79,7 +80,7 @@ impl LessonRunner<'_> {
             Polled::ConfigFiles(number) => step.queries.len() + step.feedback.len() + number,
         };
         QueryRun {
-            step: self.script.at,
+            step: self.script.playback.at,
             index,
             asked: self.now(),
         }

@@ -20,20 +20,20 @@ impl LessonRunner<'_> {
             return;
         }
 
-        if self.script.mistake.is_some() {
+        if self.script.playback.mistake.is_some() {
             self.forget_undone_mistake();
             self.count_lost_writes();
             return;
         }
 
         if !self.is_only_learner_acting() {
-            self.script.expected_roles = None;
+            self.script.playback.expected_roles = None;
             return;
         }
 
-        if self.script.expected_roles.is_none() {
+        if self.script.playback.expected_roles.is_none() {
             let roles = self.running_roles();
-            self.script.expected_roles = Some(roles);
+            self.script.playback.expected_roles = Some(roles);
         } else if let Some(kind) = self.find_unplanned_change() {
             self.record_mistake(kind);
         }
@@ -46,19 +46,19 @@ impl LessonRunner<'_> {
             at: self.now(),
             counted_at: None,
         };
-        self.script.mistake = Some(mistake);
+        self.script.playback.mistake = Some(mistake);
     }
 
     /// Whether the current step has failed, and waits until the learner repairs the cluster or has it rebuilt.
     pub(super) fn has_step_failed(&self) -> bool {
-        let mistake = self.script.mistake.as_ref();
+        let mistake = self.script.playback.mistake.as_ref();
         mistake.is_some_and(|mistake| matches!(mistake.kind, MistakeKind::StepFailed(_)))
     }
 
     /// Whether the lesson waits for the learner, and nothing but the learner can change a server's state or role.
     fn is_only_learner_acting(&self) -> bool {
         let waits = matches!(
-            self.script.progress,
+            self.script.playback.progress,
             StepProgress::Reading(_) | StepProgress::Asking(_) | StepProgress::AwaitingLearner(_)
         );
         waits && self.cluster.groups.iter().all(|group| group.detector.auto.is_none())
@@ -80,17 +80,17 @@ impl LessonRunner<'_> {
 
     fn find_unplanned_change(&self) -> Option<MistakeKind> {
         let script = &*self.script;
-        if !script.learner_acted && script.learner.shells == 0 {
+        if !script.playback.learner_acted && script.learner.shells == 0 {
             return None;
         }
 
         // Patroni stops and promotes servers too, for example during a switchover that the lesson has asked for.
         let is_under_patroni = self.cluster.first_group().patroni.is_some();
-        if is_under_patroni && script.deviating_command.is_none() {
+        if is_under_patroni && script.playback.deviating_command.is_none() {
             return None;
         }
 
-        let expected = script.expected_roles.as_ref()?;
+        let expected = script.playback.expected_roles.as_ref()?;
         for node in self.nodes() {
             let Some(role) = expected.get(&node.name) else {
                 continue;
@@ -133,7 +133,9 @@ impl LessonRunner<'_> {
     }
 
     fn forget_undone_mistake(&mut self) {
-        let Some(mistake) = &self.script.mistake else { return };
+        let Some(mistake) = &self.script.playback.mistake else {
+            return;
+        };
         let Some(node) = self.nodes().find(|node| Some(&node.name) == mistake.node()) else {
             return;
         };
@@ -144,14 +146,14 @@ impl LessonRunner<'_> {
             MistakeKind::Forbidden(_) | MistakeKind::StepFailed(_) => false,
         };
         if is_undone {
-            self.script.mistake = None;
+            self.script.playback.mistake = None;
         }
     }
 
     /// Requests one `verify` if the mistake may have lost writes. After a promotion, or with two primaries, only
     /// reading the nodes shows what it has cost.
     fn count_lost_writes(&mut self) {
-        let Some(mistake) = &self.script.mistake else {
+        let Some(mistake) = &self.script.playback.mistake else {
             return;
         };
         if mistake.counted_at.is_some() {
@@ -175,7 +177,7 @@ impl LessonRunner<'_> {
 
         if !is_learner_busy && self.cluster.iter().any(may_have_lost_writes) {
             let now = self.now();
-            if let Some(mistake) = &mut self.script.mistake {
+            if let Some(mistake) = &mut self.script.playback.mistake {
                 mistake.counted_at = Some(now);
             }
             self.effects.push(Effect::Verify);

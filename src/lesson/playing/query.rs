@@ -13,8 +13,8 @@ impl LessonRunner<'_> {
     pub(super) fn poll_query_step(&mut self, query: &LessonQuery) -> bool {
         let sql = &query.sql;
         let waited = self.now().ms_since(self.step_started_at());
-        let tries = self.script.progress.command_or_attempt_index();
-        let Some(ops) = self.script.progress.submitted_ops() else {
+        let tries = self.script.playback.progress.command_or_attempt_index();
+        let Some(ops) = self.script.playback.progress.submitted_ops() else {
             let is_due = waited >= tries as u64 * RETRY_INTERVAL_MS;
             if !is_due {
                 return false;
@@ -37,7 +37,7 @@ impl LessonRunner<'_> {
             if self.offer_rebuild_for_detour(&format!("{sql}: no answer after {waited} ms")) {
                 return false;
             }
-            return match &self.script.last_mismatch {
+            return match &self.script.playback.last_mismatch {
                 // An earlier attempt had an answer: what was wrong with that is reported. Only this last one is late.
                 Some(why) => self.finish_step(false, format!("{why} after {waited} ms{logged}")),
                 None => self.fail_step_and_end_lesson(format!("{sql}: no answer after {waited} ms{logged}")),
@@ -58,7 +58,7 @@ impl LessonRunner<'_> {
         // lesson's course.
         let is_only_wrong = result.error.is_none() || query.expected.error.is_some();
         if query.within_ms.is_some() && !is_overdue {
-            self.script.last_mismatch = is_only_wrong.then_some(why);
+            self.script.playback.last_mismatch = is_only_wrong.then_some(why);
             return self.move_to_command_index(tries + 1, None);
         }
 

@@ -9,7 +9,7 @@ use replab_data::tone::Tone;
 
 use crate::playback::Playback;
 use crate::playing::LessonRunner;
-use crate::script::{Bookmark, Jump, MistakeKind, Script, Step, StepProgress};
+use crate::script::{Bookmark, Jump, MistakeKind, Script, Step, StepId, StepProgress};
 
 /// Handles a playback key. A lesson that is left a second time ends.
 pub fn handle_playback_key(lesson: &mut Option<Script>, cluster: &mut Cluster, key: Playback) {
@@ -33,7 +33,7 @@ pub fn resume_at_bookmark(lesson: &mut Script, cluster: &mut Cluster, bookmark: 
 
     let wanted = script.step_of_bookmark(bookmark);
     let reachable = script.jump_limit().map_or(wanted, |(limit, _)| limit.min(wanted));
-    script.furthest = script.furthest.max(reachable);
+    script.playback.furthest = script.playback.furthest.max(reachable);
     if reachable > script.navigation_step_index() {
         runner.jump_to_step(wanted);
     }
@@ -41,7 +41,7 @@ pub fn resume_at_bookmark(lesson: &mut Script, cluster: &mut Cluster, bookmark: 
 
 /// Suspends the lesson. Its sessions stay open, so that it can be resumed.
 fn leave_lesson(script: &mut Script, shared: &mut Shared) {
-    script.is_suspended = true;
+    script.playback.is_suspended = true;
     let text = format!("left the lesson \"{}\"; X resumes it", script.title);
     shared.add_entry(JournalEntry::new(EntryKind::Lesson, Tone::Plain, text).by(Actor::User));
 }
@@ -50,9 +50,9 @@ fn leave_lesson(script: &mut Script, shared: &mut Shared) {
 fn resume_lesson(script: &mut Script, shared: &mut Shared) {
     let now = shared.now;
     let is_sql = script.current_step().and_then(Step::query).is_some();
-    match &mut script.progress {
+    match &mut script.playback.progress {
         // Repeated SQL restarts.
-        StepProgress::Running { ops: None, .. } if is_sql => script.progress = StepProgress::NotStarted,
+        StepProgress::Running { ops: None, .. } if is_sql => script.playback.progress = StepProgress::NotStarted,
         StepProgress::Watching { since, held } => {
             *since = now;
             *held = None;
@@ -67,15 +67,15 @@ fn resume_lesson(script: &mut Script, shared: &mut Shared) {
         StepProgress::NotStarted => {}
     }
 
-    script.goal.readings.clear();
-    script.goal.feedback_readings.clear();
-    if let Some(since) = &mut script.autoplay_since {
+    script.playback.goal.readings.clear();
+    script.playback.goal.feedback_readings.clear();
+    if let Some(since) = &mut script.playback.autoplay_since {
         *since = now;
     }
 
     let text = format!("back at the lesson \"{}\"", script.title);
     shared.add_entry(JournalEntry::new(EntryKind::Lesson, Tone::Plain, text).by(Actor::User));
-    script.is_suspended = false;
+    script.playback.is_suspended = false;
 }
 
 impl LessonRunner<'_> {
@@ -104,7 +104,7 @@ impl LessonRunner<'_> {
     fn toggle_autoplay(&mut self) {
         let now = self.now();
         let script = &mut *self.script;
-        script.autoplay_since = match script.autoplay_since {
+        script.playback.autoplay_since = match script.playback.autoplay_since {
             Some(_) => None,
             None => Some(now),
         };
@@ -118,9 +118,9 @@ impl LessonRunner<'_> {
 
     /// Jumps to a step. A cluster on which no step has run needs no reset.
     fn start_at(&mut self, step: usize) {
-        let is_unused = self.script.started_at.is_none();
+        let is_unused = self.script.playback.started_at.is_none();
         self.jump_unless_blocked(step.min(self.script.steps.len().saturating_sub(1)));
-        if is_unused && let Some(jump) = &mut self.script.jump {
+        if is_unused && let Some(jump) = &mut self.script.playback.jump {
             jump.reset = Some(Vec::new());
         }
     }
@@ -128,9 +128,9 @@ impl LessonRunner<'_> {
     fn return_to_current_text(&mut self) {
         let now = self.now();
         let script = &mut *self.script;
-        script.reread = None;
+        script.playback.reread = None;
         // The reading time restarts.
-        if let Some(since) = &mut script.autoplay_since {
+        if let Some(since) = &mut script.playback.autoplay_since {
             *since = now;
         }
     }
@@ -140,29 +140,30 @@ impl LessonRunner<'_> {
         let offers_rebuild =
             self.script.offers_rebuild(now) && !self.cluster.shared.has_old_rule(OldRule::DetoursAreKept);
         let script = &mut *self.script;
-        let is_learners_turn = matches!(script.progress, StepProgress::AwaitingLearner(_));
-        if let Some(at) = script.reread {
+        let is_learners_turn = matches!(script.playback.progress, StepProgress::AwaitingLearner(_));
+        if let Some(at) = script.playback.reread {
             let next = (at + 1..script.current_index()).find(|i| script.steps[*i].is_text());
             if next.is_none() || next == script.latest_text_index() {
                 self.return_to_current_text();
             } else {
-                script.reread = next;
+                script.playback.reread = next;
             }
         } else if offers_rebuild {
             self.jump_to_step(self.script.step_to_retry());
-        } else if is_learners_turn && script.goal.is_already_reached {
+        } else if is_learners_turn && script.playback.goal.is_already_reached {
             self.finish_step(true, "already done".to_owned());
-        } else if (is_learners_turn && script.interfering_command.is_some()) || script.suspending_command(now).is_some()
+        } else if (is_learners_turn && script.playback.interfering_command.is_some())
+            || script.suspending_command(now).is_some()
         {
             self.jump_to_step(self.script.current_index());
         } else if is_learners_turn {
             // The lab runs the command.
-            script.progress = StepProgress::Running {
+            script.playback.progress = StepProgress::Running {
                 index: 0,
                 ops: None,
                 since: now,
             };
-        } else if let StepProgress::Reading(_) = script.progress
+        } else if let StepProgress::Reading(_) = script.playback.progress
             && let Some(step) = script.current_step()
         {
             let detail = match step.revealed_question_index() {
@@ -177,7 +178,7 @@ impl LessonRunner<'_> {
         let script = &mut *self.script;
         let from = script.displayed_text_index().unwrap_or(0);
         if let Some(previous) = (0..from).rev().find(|i| script.steps[*i].is_text()) {
-            script.reread = Some(previous);
+            script.playback.reread = Some(previous);
         }
     }
 
@@ -186,7 +187,7 @@ impl LessonRunner<'_> {
         if !script.is_awaiting_answer() {
             return;
         }
-        let question = script.question_at_step(script.at);
+        let question = script.question_at_step(script.playback.at);
         let Some(answer) = question.and_then(|question| question.choices.get(choice)) else {
             return;
         };
@@ -215,19 +216,19 @@ impl LessonRunner<'_> {
         if script.can_show_solution() {
             self.show_solution();
         } else if script.has_hints_left() {
-            script.hints += 1;
-            script.hints_taken += 1;
+            script.playback.hints += 1;
+            script.playback.hints_taken += 1;
             script.record_hints();
         }
     }
 
     fn restart(&mut self) {
         let script = &mut *self.script;
-        script.started_at = None;
-        script.hints_taken = 0;
-        script.skipped_texts.clear();
-        script.furthest = 0;
-        script.answers.clear();
+        script.playback.started_at = None;
+        script.playback.hints_taken = 0;
+        script.playback.skipped_texts.clear();
+        script.playback.furthest = 0;
+        script.playback.answers.clear();
         self.jump_to_step(0);
     }
 
@@ -272,7 +273,7 @@ impl LessonRunner<'_> {
     }
 
     pub(super) fn start_jump(&mut self, target_step: usize, caveat: &str) {
-        let earlier_jump = self.script.jump.clone();
+        let earlier_jump = self.script.playback.jump.clone();
         let what = if earlier_jump.is_some() {
             "going instead"
         } else {
@@ -285,32 +286,33 @@ impl LessonRunner<'_> {
             .filter(|ops| self.is_in_progress(ops));
 
         let script = &mut *self.script;
-        let passed = script.navigation_step_index().max(script.furthest)..target_step;
+        let passed = script.navigation_step_index().max(script.playback.furthest)..target_step;
         let is_text = |at: &usize| script.steps.get(*at).is_some_and(Step::is_text);
-        script.skipped_texts.extend(passed.filter(is_text));
+        let skipped: Vec<StepId> = passed.filter(is_text).filter_map(|at| script.step_id(at)).collect();
+        script.playback.skipped_texts.extend(skipped);
 
-        if script.outdated.take().is_some() {
-            for moment in &mut script.text_moments {
+        if script.playback.outdated.take().is_some() {
+            for moment in &mut script.playback.text_moments {
                 moment.is_outdated = true;
             }
         }
 
-        script.jump = Some(Jump { to: target_step, reset });
-        script.rebuilt_to = Some(target_step);
-        script.detour.clear();
-        script.text_screen = None;
+        script.playback.jump = Some(Jump { to: target_step, reset });
+        script.playback.rebuilt_to = Some(target_step);
+        script.playback.detour.clear();
+        script.playback.text_screen = None;
         script.go_to(0);
-        script.results.clear();
-        script.statements.clear();
-        script.transcript.clear();
-        script.mistake = None;
-        script.last_error = None;
-        script.interfering_command = None;
-        script.deviating_command = None;
-        script.showing_solution = false;
-        script.learner_acted = false;
-        script.turn_ended_by_effect = None;
-        script.has_given_up = false;
+        script.playback.results.clear();
+        script.playback.statements.clear();
+        script.playback.transcript.clear();
+        script.playback.mistake = None;
+        script.playback.last_error = None;
+        script.playback.interfering_command = None;
+        script.playback.deviating_command = None;
+        script.playback.showing_solution = false;
+        script.playback.learner_acted = false;
+        script.playback.turn_ended_by_effect = None;
+        script.playback.has_given_up = false;
 
         let name = match script.steps.get(target_step).and_then(|step| step.chapter.as_ref()) {
             _ if target_step == 0 => "the beginning".to_owned(),
@@ -325,15 +327,16 @@ impl LessonRunner<'_> {
     pub(super) fn offer_rebuild_if_learner_acted(&mut self, why: &str) -> bool {
         let script = &*self.script;
         // A presenter may have changed the cluster from outside the lab.
-        let may_have_acted = script.learner_acted || (script.has_presenter && script.rebuilt_to != Some(script.at));
+        let may_have_acted = script.playback.learner_acted
+            || (script.has_presenter && script.playback.rebuilt_to != Some(script.playback.at));
         let may_be_learners_fault = may_have_acted && script.is_interactive();
-        if !may_be_learners_fault || script.showing_solution || script.has_given_up {
+        if !may_be_learners_fault || script.playback.showing_solution || script.playback.has_given_up {
             return false;
         }
 
         if self.cluster.shared.has_old_rule(OldRule::RebuildsWithoutAsking) {
             self.rebuild_and_retry(why);
-        } else if script.mistake.is_none() {
+        } else if script.playback.mistake.is_none() {
             self.record_mistake(MistakeKind::StepFailed(why.to_owned()));
         }
         true
@@ -349,23 +352,23 @@ impl LessonRunner<'_> {
         let script = &*self.script;
         // If the step is the learner's, they have already left it to the lab, so the jump runs it too.
         let target = if self.current_step().by_learner {
-            script.at + 1
+            script.playback.at + 1
         } else {
-            script.at
+            script.playback.at
         };
-        let skipped = script.skipped_texts.clone();
+        let skipped = script.playback.skipped_texts.clone();
         self.log_to_journal(
             Tone::Warn,
             format!("{why}; your own changes may be the cause, so the lab tries once more"),
         );
         self.jump_to_step(target);
-        self.script.skipped_texts = skipped;
-        self.script.last_error = Some(why.to_owned());
+        self.script.playback.skipped_texts = skipped;
+        self.script.playback.last_error = Some(why.to_owned());
     }
 
     /// A jump resets the cluster first. Returns whether the lesson may continue.
     pub(super) fn poll_reset_before_jump(&mut self) -> bool {
-        let Some(Jump { to, reset }) = self.script.jump.clone() else {
+        let Some(Jump { to, reset }) = self.script.playback.jump.clone() else {
             return true;
         };
 
@@ -375,7 +378,7 @@ impl LessonRunner<'_> {
             None => {
                 self.mark_action_start();
                 match self.submit_command(&Command::RESET) {
-                    Ok(ops) => self.script.jump = Some(Jump { to, reset: Some(ops) }),
+                    Ok(ops) => self.script.playback.jump = Some(Jump { to, reset: Some(ops) }),
                     Err(why) => self.abort_jump(&why),
                 }
             }
@@ -383,7 +386,7 @@ impl LessonRunner<'_> {
             Some(ops) if let Some(why) = self.first_error(&ops) => self.abort_jump(&why),
             Some(_) => {
                 if !self.script.is_fast_forwarding() {
-                    self.script.jump = None;
+                    self.script.playback.jump = None;
                 }
                 return true;
             }
@@ -397,8 +400,8 @@ impl LessonRunner<'_> {
         }
 
         let script = &mut *self.script;
-        script.at = script.at.max(script.steps.len());
-        script.jump = None;
+        script.playback.at = script.playback.at.max(script.steps.len());
+        script.playback.jump = None;
         self.log_to_journal(Tone::Bad, format!("the lesson can't jump there: {why}"));
     }
 }

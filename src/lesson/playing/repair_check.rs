@@ -63,31 +63,31 @@ const QUOTE_CHARS: usize = 240;
 
 /// Stores the result of an experiment or a baseline, unless its step is over.
 pub fn on_test_result(lesson: &mut Script, run: QueryRun, result: Result<(), TestFailure>) {
-    if lesson.goal.test.running == Some(run) {
-        lesson.goal.test.result = Some(result);
+    if lesson.playback.goal.test.running == Some(run) {
+        lesson.playback.goal.test.result = Some(result);
     }
 }
 
 /// Notes that a command in one of the learner's shells has begun or ended.
 pub fn on_shell_activity(lesson: &mut Script, now: Stamp, busy_shell: Option<NodeName>) {
-    lesson.goal.test.busy_shell = busy_shell;
-    lesson.goal.test.last_command_at = Some(now);
+    lesson.playback.goal.test.busy_shell = busy_shell;
+    lesson.playback.goal.test.last_command_at = Some(now);
 }
 
 /// Makes the test wait until the learner asks for it. A headless run has nobody to ask, so it only waits for a pause.
 pub fn on_shell_typing(lesson: &mut Script, now: Stamp) {
     if lesson.is_interactive() {
-        lesson.goal.has_learner_input = true;
-        lesson.goal.test.needs_request = true;
+        lesson.playback.goal.has_learner_input = true;
+        lesson.playback.goal.test.needs_request = true;
     } else {
-        lesson.goal.test.last_command_at = Some(now);
+        lesson.playback.goal.test.last_command_at = Some(now);
     }
 }
 
 impl LessonRunner<'_> {
     pub(super) fn request_test(&mut self) {
         let now = self.now();
-        let test = &mut self.script.goal.test;
+        let test = &mut self.script.playback.goal.test;
         if test.passed.is_some() {
             // This only resumes the running test, and mustn't queue another.
             test.needs_request = false;
@@ -98,12 +98,12 @@ impl LessonRunner<'_> {
 
     /// Starts the test, unless it has failed and nothing was done since.
     pub(super) fn start_test_if_due(&mut self) {
-        if !self.script.goal.test.is_due() || self.is_learner_busy() {
+        if !self.script.playback.goal.test.is_due() || self.is_learner_busy() {
             return;
         }
 
         let now = self.now();
-        let test = &mut self.script.goal.test;
+        let test = &mut self.script.playback.goal.test;
         test.passed = Some(0);
         test.started_at = Some(now);
         self.log_to_journal(
@@ -122,21 +122,21 @@ impl LessonRunner<'_> {
         let outcome = outcome.map_err(|failure| self.record_test_failure(failure));
         if outcome.is_ok() {
             // The learner has brought back whatever an earlier test missed.
-            if let Some(before) = self.script.goal.test.lost_writes_before {
-                self.script.costs.lost_writes = before;
+            if let Some(before) = self.script.playback.goal.test.lost_writes_before {
+                self.script.playback.costs.lost_writes = before;
             }
 
             let claims = joined(self.script.experiments().iter().map(Experiment::claim), ", ");
             self.log_to_journal(Tone::Good, format!("the repair has passed its test: {claims}"));
         }
-        self.script.goal.test.passed = None;
+        self.script.playback.goal.test.passed = None;
         Some(outcome)
     }
 
     /// None while experiments are left.
     fn poll_experiments(&mut self) -> Option<Result<(), TestFailure>> {
         self.poll_fault_test();
-        let test = &mut self.script.goal.test;
+        let test = &mut self.script.playback.goal.test;
         if let Some(run) = test.running {
             let result = test.result.take()?;
             test.running = None;
@@ -144,7 +144,7 @@ impl LessonRunner<'_> {
             if let Err(failure) = result {
                 return Some(Err(self.with_logged_error(failure, run.asked)));
             }
-            self.script.goal.test.passed = Some(run.index + 1);
+            self.script.playback.goal.test.passed = Some(run.index + 1);
         }
 
         let Some(experiment) = self.script.next_experiment() else {
@@ -155,7 +155,7 @@ impl LessonRunner<'_> {
         }
 
         if let &Experiment::Fault { index, .. } = experiment {
-            self.begin_run(self.script.goal.test.passed?);
+            self.begin_run(self.script.playback.goal.test.passed?);
             self.start_fault_test(index);
             return None;
         }
@@ -170,28 +170,28 @@ impl LessonRunner<'_> {
             primary,
             acknowledged: ids_union(&model.ledger.acked, &model.ledger.warned),
             stopped: stopped.map(|node| node.name.clone()).collect(),
-            healthy_before: self.script.healthy_before_task.clone(),
+            healthy_before: self.script.playback.healthy_before_task.clone(),
             is_interactive: self.script.is_interactive(),
         };
 
-        let run = self.begin_run(self.script.goal.test.passed?);
+        let run = self.begin_run(self.script.playback.goal.test.passed?);
         self.effects.push(Effect::Experiment(run, Box::new(request)));
         None
     }
 
     pub(super) fn begin_run(&mut self, index: usize) -> QueryRun {
         let run = QueryRun {
-            step: self.script.at,
+            step: self.script.playback.at,
             index,
             asked: self.now(),
         };
-        self.script.goal.test.running = Some(run);
+        self.script.playback.goal.test.running = Some(run);
         run
     }
 
     /// From now on, only new samples and answers count for the goal.
     pub(super) fn forget_goal_readings(&mut self) {
-        self.script.goal.readings.clear();
+        self.script.playback.goal.readings.clear();
         self.keep_step_waiting(StepProgress::Watching {
             since: self.now(),
             held: None,
@@ -211,7 +211,7 @@ impl LessonRunner<'_> {
     }
 
     fn is_learner_busy(&self) -> bool {
-        let test = &self.script.goal.test;
+        let test = &self.script.playback.goal.test;
         let has_just_acted = test
             .last_command_at
             .is_some_and(|at| self.now().ms_since(at) < QUIET_MS);
@@ -242,20 +242,21 @@ impl LessonRunner<'_> {
         failure.text = format!("{opening} {}", failure.text);
 
         // Any command repeats the test, also one that only reads a log.
-        let earlier = script.goal.test.failure.as_ref();
+        let earlier = script.playback.goal.test.failure.as_ref();
         let is_repeat = earlier.is_some_and(|earlier| earlier.kind == failure.kind && earlier.node == failure.node);
-        if failure.kind != FailureKind::Inconclusive && !is_repeat && !script.showing_solution {
-            script.costs.failed_tests += 1;
+        if failure.kind != FailureKind::Inconclusive && !is_repeat && !script.playback.showing_solution {
+            script.playback.costs.failed_tests += 1;
         }
         if let FailureKind::DataLost(count) = failure.kind {
             script
+                .playback
                 .goal
                 .test
                 .lost_writes_before
-                .get_or_insert(script.costs.lost_writes);
-            script.costs.lost_writes = script.costs.lost_writes.max(count);
+                .get_or_insert(script.playback.costs.lost_writes);
+            script.playback.costs.lost_writes = script.playback.costs.lost_writes.max(count);
         }
-        script.goal.test.failure.insert(failure).text.clone()
+        script.playback.goal.test.failure.insert(failure).text.clone()
     }
 }
 

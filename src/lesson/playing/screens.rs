@@ -18,10 +18,15 @@ pub fn on_watch_read(script: &mut Script, cluster: &Cluster, asked_at: Stamp, re
     let mut nodes = cluster.groups.iter().flat_map(|group| &group.nodes);
     let is_complete = nodes.all(|node| !node.is_responding() || read.contains(&node.name));
 
-    if script.last_rows_asked_at.take_if(|at| *at == asked_at).is_some() {
-        script.has_unwatched_sql = false;
+    if script
+        .playback
+        .last_rows_asked_at
+        .take_if(|at| *at == asked_at)
+        .is_some()
+    {
+        script.playback.has_unwatched_sql = false;
     }
-    if let Some(screen) = &mut script.text_screen
+    if let Some(screen) = &mut script.playback.text_screen
         && screen.watch_asked_at == Some(asked_at)
     {
         screen.watch_asked_at = None;
@@ -33,16 +38,16 @@ impl LessonRunner<'_> {
     /// Ends a text that nobody is reading, or first lets it wait for its screen.
     pub(super) fn pass_text(&mut self, detail: String, wording: String) -> bool {
         let script = &*self.script;
-        let is_seen = script.is_fast_forwarding() && script.own_moment_of_text(script.at).is_some();
-        let follows_text = script.at > 0 && script.steps[script.at - 1].is_text();
+        let is_seen = script.is_fast_forwarding() && script.own_moment_of_text(script.playback.at).is_some();
+        let follows_text = script.playback.at > 0 && script.steps[script.playback.at - 1].is_text();
         let is_same_screen = follows_text && self.current_step().holds.is_empty() && !self.highlights_reported_panel();
         if script.screen_wait == ScreenWait::None || script.is_interactive() || is_seen {
             return self.finish_with_summary(true, detail, wording);
         }
 
-        let was_up_to_date = script.text_screen.is_some_and(|screen| screen.is_up_to_date);
-        self.begin_text_screen(script.at);
-        if let Some(screen) = &mut self.script.text_screen {
+        let was_up_to_date = script.playback.text_screen.is_some_and(|screen| screen.is_up_to_date);
+        self.begin_text_screen(script.playback.at);
+        if let Some(screen) = &mut self.script.playback.text_screen {
             screen.is_up_to_date = is_same_screen && was_up_to_date;
         }
         let since = self.step_started_at();
@@ -53,7 +58,7 @@ impl LessonRunner<'_> {
     /// in which the screen is ready and the next step hasn't begun.
     pub(super) fn poll_refreshing_text(&mut self, detail: String, wording: String) -> bool {
         let is_ready = |screen: TextScreen| screen.is_up_to_date && screen.since < self.now();
-        self.script.text_screen.is_none_or(is_ready) && self.finish_with_summary(true, detail, wording)
+        self.script.playback.text_screen.is_none_or(is_ready) && self.finish_with_summary(true, detail, wording)
     }
 
     /// Whether these commands must wait for a reading of the watched query. A server keeps its last rows on the screen
@@ -64,19 +69,19 @@ impl LessonRunner<'_> {
             .iter()
             .any(|command| command.facts().node_taken_down().is_some());
         let shows_rows = script.screen_wait != ScreenWait::None && self.cluster.shared.watch.is_some();
-        if !takes_node_down || !shows_rows || !script.has_unwatched_sql {
+        if !takes_node_down || !shows_rows || !script.playback.has_unwatched_sql {
             return false;
         }
 
         let now = self.now();
-        let Some(asked_at) = script.last_rows_asked_at else {
-            self.script.last_rows_asked_at = Some(now);
+        let Some(asked_at) = script.playback.last_rows_asked_at else {
+            self.script.playback.last_rows_asked_at = Some(now);
             self.effects.push(Effect::ReadWatch(now));
             return true;
         };
         let is_late = now.ms_since(asked_at) >= self.cluster.shared.extended(SETTLE_MS);
         if is_late {
-            self.script.last_rows_asked_at = None;
+            self.script.playback.last_rows_asked_at = None;
         }
         !is_late
     }
@@ -85,19 +90,20 @@ impl LessonRunner<'_> {
     pub(super) fn begin_text_screen(&mut self, step: usize) {
         let since = self.now();
         let script = &mut *self.script;
-        let is_known = script.text_screen.is_some_and(|screen| screen.step == step);
+        let Some(id) = script.step_id(step) else { return };
+        let is_known = script.playback.text_screen.is_some_and(|screen| screen.step == id);
         if is_known || (script.is_fast_forwarding() && script.own_moment_of_text(step).is_some()) {
             return;
         }
 
-        script.text_moments.push(TextMoment {
-            step,
+        script.playback.text_moments.push(TextMoment {
+            step: id,
             since,
             at: since,
             is_outdated: false,
         });
-        script.text_screen = Some(TextScreen {
-            step,
+        script.playback.text_screen = Some(TextScreen {
+            step: id,
             since,
             is_undisturbed: true,
             is_closed: false,
@@ -117,24 +123,29 @@ impl LessonRunner<'_> {
         if let Some(step) = waiting_text {
             self.begin_text_screen(step);
         }
-        let Some(mut screen) = self.script.text_screen else {
+        let Some(mut screen) = self.script.playback.text_screen else {
+            return;
+        };
+        let Some(step) = self.script.step_index(screen.step) else {
+            self.script.playback.text_screen = None;
             return;
         };
 
         let now = self.now();
         let script = &*self.script;
         // What the user does in a shell can't be seen, so a turn or a task keeps the screen with which it began.
-        let is_at_work = script.is_waiting_for_work() && (screen.is_up_to_date || script.goal.has_learner_input);
-        screen.is_closed |= waiting_text != Some(screen.step) || is_at_work;
-        screen.is_undisturbed = !screen.is_closed && self.fits_cluster(screen.step);
+        let is_at_work =
+            script.is_waiting_for_work() && (screen.is_up_to_date || script.playback.goal.has_learner_input);
+        screen.is_closed |= waiting_text != Some(step) || is_at_work;
+        screen.is_undisturbed = !screen.is_closed && self.fits_cluster(step);
         if !screen.is_closed && !screen.is_up_to_date {
             screen.is_up_to_date = self.poll_screen(&mut screen);
         }
 
         let script = &mut *self.script;
-        script.text_screen = Some(screen);
+        script.playback.text_screen = Some(screen);
         if screen.is_undisturbed
-            && let Some(moment) = script.text_moments.last_mut()
+            && let Some(moment) = script.playback.text_moments.last_mut()
         {
             moment.at = now;
         }
@@ -142,8 +153,8 @@ impl LessonRunner<'_> {
 
     fn fits_cluster(&self, text_step: usize) -> bool {
         let script = &*self.script;
-        let holds = match script.progress {
-            StepProgress::Reading(_) => script.condition_broken_at.is_none(),
+        let holds = match script.playback.progress {
+            StepProgress::Reading(_) => script.playback.condition_broken_at.is_none(),
             StepProgress::NotStarted
             | StepProgress::Asking(_)
             | StepProgress::AwaitingLearner(_)
@@ -154,7 +165,10 @@ impl LessonRunner<'_> {
                 conditions.all(|condition| condition.check(self.cluster).0)
             }
         };
-        holds && script.detour.is_empty() && script.mistake.is_none() && script.outdated.is_none()
+        holds
+            && script.playback.detour.is_empty()
+            && script.playback.mistake.is_none()
+            && script.playback.outdated.is_none()
     }
 
     /// Whether the screen is up to date. The watched query is read last, so that the standbys have had some time.

@@ -27,7 +27,7 @@ impl LessonRunner<'_> {
         if !self.all_sampled_since(since) {
             // It takes no sample to know that a server is still up, and a quick learner may stop it before the next one.
             if !holds && self.only_asks_for_a_stop() {
-                self.script.goal.was_missed = true;
+                self.script.playback.goal.was_missed = true;
             }
             return false;
         }
@@ -35,23 +35,24 @@ impl LessonRunner<'_> {
         let is_explicit = self.current_step().has_target_state();
         let is_clusters_work = self.may_be_clusters_work();
         let script = &mut *self.script;
-        script.goal.was_missed |= !holds;
-        if holds && script.goal.was_missed && is_clusters_work {
-            script.goal.is_already_reached = true;
+        script.playback.goal.was_missed |= !holds;
+        if holds && script.playback.goal.was_missed && is_clusters_work {
+            script.playback.goal.is_already_reached = true;
             return false;
         }
 
-        let is_learners_work = is_explicit || (script.learner_acted && script.interfering_command.is_none());
-        script.goal.is_already_reached = holds && !script.goal.was_missed && is_learners_work;
-        if !holds || !script.goal.was_missed || self.is_learners_command_running() {
+        let is_learners_work =
+            is_explicit || (script.playback.learner_acted && script.playback.interfering_command.is_none());
+        script.playback.goal.is_already_reached = holds && !script.playback.goal.was_missed && is_learners_work;
+        if !holds || !script.playback.goal.was_missed || self.is_learners_command_running() {
             return false;
         }
 
         let script = &mut *self.script;
-        script.action_started_at = since;
-        script.interfering_command = None;
-        script.learner_acted = true;
-        script.turn_ended_by_effect = Some(script.at);
+        script.playback.action_started_at = since;
+        script.playback.interfering_command = None;
+        script.playback.learner_acted = true;
+        script.playback.turn_ended_by_effect = script.current_step_id();
         self.finish_step(true, "done by the learner".to_owned())
     }
 
@@ -74,7 +75,7 @@ impl LessonRunner<'_> {
         let is_managed = |group: &Group| group.patroni.is_some() || group.detector.auto.is_some();
         let can_happen = self.current_step().has_target_state() || self.cluster.groups.iter().any(is_managed);
         let has_other_client = shared.other_writers.last_active_at > Some(self.step_started_at());
-        can_happen && !self.script.goal.has_learner_input && !has_other_client
+        can_happen && !self.script.playback.goal.has_learner_input && !has_other_client
     }
 
     /// Whether the step's target state holds, or without one, whether its command is in effect. None if samples can't
@@ -87,11 +88,16 @@ impl LessonRunner<'_> {
                 wanted,
                 self.cluster,
                 self.step_started_at(),
-                script.interfering_command.as_deref(),
+                script.playback.interfering_command.as_deref(),
             );
         }
 
-        let is_answered = script.goal.readings.iter().all(|reading| reading.answer.is_some());
+        let is_answered = script
+            .playback
+            .goal
+            .readings
+            .iter()
+            .all(|reading| reading.answer.is_some());
         is_answered.then(|| script.is_goal_met())
     }
 

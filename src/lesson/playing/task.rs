@@ -42,13 +42,13 @@ enum UnreachableGoal {
 impl LessonRunner<'_> {
     /// Whether the current step belongs to the lab's solution, and is left to the learner.
     pub(super) fn is_left_to_the_learner(&self) -> bool {
-        self.current_step().is_solution && self.script.is_interactive() && !self.script.showing_solution
+        self.current_step().is_solution && self.script.is_interactive() && !self.script.playback.showing_solution
     }
 
     /// Whether the current step belongs to a solution that the learner is shown. If it fails, the goal may still be
     /// reached.
     pub(super) fn is_step_in_shown_solution(&self) -> bool {
-        self.current_step().is_solution && self.script.showing_solution
+        self.current_step().is_solution && self.script.playback.showing_solution
     }
 
     /// Checks a goal. A learner has unlimited time.
@@ -75,25 +75,25 @@ impl LessonRunner<'_> {
                     FeedbackSource::Text(text) if entry.when == [broken.clone()] => Some(text.clone()),
                     FeedbackSource::Text(_) | FeedbackSource::Query(_) => None,
                 });
-            if !self.script.has_given_up {
+            if !self.script.playback.has_given_up {
                 self.record_mistake(MistakeKind::Forbidden(explanation.unwrap_or_else(|| why.clone())));
             }
 
             return self.fail_step_and_end_lesson(why);
         }
 
-        self.script.goal.dead_end = self.loss_since_task_began().map(|loss| loss.to_string());
-        let is_learners_attempt = self.script.is_interactive() && !self.script.showing_solution;
+        self.script.playback.goal.dead_end = self.loss_since_task_began().map(|loss| loss.to_string());
+        let is_learners_attempt = self.script.is_interactive() && !self.script.playback.showing_solution;
         let time_limit_ms = if is_learners_attempt { u64::MAX } else { within_ms };
         let watched = self.poll_conditions(conditions, time_limit_ms, hold_for_ms);
         if matches!(watched, WatchResult::Held(_)) || self.held_since().is_some() {
-            self.script.last_held_goal = Some(self.script.at);
+            self.script.playback.last_held_goal = self.script.current_step_id();
         }
         match watched {
             WatchResult::Pending => {
-                self.script.goal.counted_at = None;
-                if self.script.has_given_up && self.is_goal_seen_unmet() {
-                    self.script.goal.was_missed = true;
+                self.script.playback.goal.counted_at = None;
+                if self.script.playback.has_given_up && self.is_goal_seen_unmet() {
+                    self.script.playback.goal.was_missed = true;
                 }
                 false
             }
@@ -117,7 +117,7 @@ impl LessonRunner<'_> {
             // The lab's solution began from the cluster as the learner had left it. The goal can still be reached.
             WatchResult::Missed(_) if self.script.is_interactive() => {
                 self.report_dead_end("the lab's solution didn't reach the goal from here");
-                self.script.showing_solution = false;
+                self.script.playback.showing_solution = false;
                 self.keep_step_waiting(StepProgress::Watching {
                     since: self.now(),
                     held: None,
@@ -143,11 +143,11 @@ impl LessonRunner<'_> {
 
         let observation = CostSample::of(self.cluster.first_group());
         let script = &mut *self.script;
-        let is_lab_acting = script.is_testing_repair() || script.showing_solution || !script.is_interactive();
+        let is_lab_acting = script.is_testing_repair() || script.playback.showing_solution || !script.is_interactive();
         if is_lab_acting {
-            script.costs.skip_to(observation);
+            script.playback.costs.skip_to(observation);
         } else {
-            script.costs.count_until(observation);
+            script.playback.costs.count_until(observation);
         }
     }
 
@@ -161,19 +161,19 @@ impl LessonRunner<'_> {
             });
         }
 
-        if self.script.has_presenter && self.script.showing_solution {
+        if self.script.has_presenter && self.script.playback.showing_solution {
             self.record_mistake(MistakeKind::StepFailed(why.clone()));
         }
         self.log_to_journal(Tone::Warn, why);
-        self.script.showing_solution = false;
-        self.script.goal.was_missed = true;
-        self.script.goal.counted_at = None;
+        self.script.playback.showing_solution = false;
+        self.script.playback.goal.was_missed = true;
+        self.script.playback.goal.counted_at = None;
         false
     }
 
     fn finish_reached_goal(&mut self, evidence: CheckEvidence) -> bool {
         // After a task was given up, the steps that should have broken this goal may have failed.
-        if !self.script.has_given_up || self.script.goal.was_missed {
+        if !self.script.playback.has_given_up || self.script.playback.goal.was_missed {
             self.script.record_goal_reached();
         }
         self.finish_with_summary(true, evidence.detail, evidence.wording);
@@ -190,11 +190,11 @@ impl LessonRunner<'_> {
     /// What the learner did for the goal is part of the lesson.
     pub(super) fn close_task(&mut self) {
         let script = &mut *self.script;
-        script.showing_solution = false;
-        script.interfering_command = None;
-        script.deviating_command = None;
-        script.learner_acted = false;
-        script.detour.clear();
+        script.playback.showing_solution = false;
+        script.playback.interfering_command = None;
+        script.playback.deviating_command = None;
+        script.playback.learner_acted = false;
+        script.playback.detour.clear();
     }
 
     /// A drill isn't solved by losing acknowledged writes. Its learner can't run `verify`, so the lab does, unless the
@@ -205,7 +205,7 @@ impl LessonRunner<'_> {
         }
 
         let now = self.now();
-        let counted_at = self.script.goal.counted_at;
+        let counted_at = self.script.playback.goal.counted_at;
         let mut lost = 0;
         let mut is_known = counted_at.is_some();
         for group in self.cluster.iter() {
@@ -230,7 +230,7 @@ impl LessonRunner<'_> {
             .values()
             .any(|op| op.origin == CommandOrigin::Lab);
         if counted_at.is_none_or(|at| now.ms_since(at) >= RECOUNT_MS && !is_counting) {
-            self.script.goal.counted_at = Some(now);
+            self.script.playback.goal.counted_at = Some(now);
             self.effects.push(Effect::Verify);
         }
         WriteCount::Pending
@@ -242,7 +242,8 @@ impl LessonRunner<'_> {
             .script
             .current_goal_queries()
             .filter(|(_, reading)| reading.is_some_and(|one| one.answer.is_some()));
-        let is_condition_unmet = self.script.met.contains(&false) && self.all_sampled_since(self.step_started_at());
+        let is_condition_unmet =
+            self.script.playback.met.contains(&false) && self.all_sampled_since(self.step_started_at());
         is_condition_unmet || answered.any(|(query, reading)| !query.is_met(reading))
     }
 
@@ -262,7 +263,7 @@ impl LessonRunner<'_> {
 
     /// Why the goal is unreachable from here, if so: writes were lost since the task began, and the goal counts them.
     fn why_goal_is_unreachable(&self, task_step: usize) -> Option<UnreachableGoal> {
-        let task_result = self.script.results.get(task_step)?;
+        let task_result = self.script.playback.results.get(task_step)?;
         let (_, first_entry) = self.cluster.shared.journal.nearest_kept_entry(task_result.after)?;
         let began = first_entry.at;
 
@@ -286,7 +287,7 @@ impl LessonRunner<'_> {
 
     /// Continues after the open task without its goal.
     pub(super) fn give_up_task(&mut self) {
-        if self.script.can_give_up() && self.script.goal.test.fault.is_none() {
+        if self.script.can_give_up() && self.script.playback.goal.test.fault.is_none() {
             self.script.record_given_up();
             self.finish_step(
                 false,
@@ -298,7 +299,7 @@ impl LessonRunner<'_> {
     /// Shows the lab's solution for the current goal.
     pub(super) fn show_solution(&mut self) {
         // An experiment must undo its fault first.
-        if self.script.goal.test.fault.is_some() {
+        if self.script.playback.goal.test.fault.is_some() {
             return;
         }
         let Some(first_step) = self.script.first_solution_step() else {
@@ -316,15 +317,18 @@ impl LessonRunner<'_> {
 
     pub(super) fn go_back_to_solution(&mut self, first_step: usize) {
         let script = &mut *self.script;
-        script.is_ahead_of_recording = false;
-        script.proposed_result = None;
-        script.results.truncate(first_step);
-        script.statements.retain(|statement| statement.step < first_step);
-        script.at = first_step;
-        script.progress = StepProgress::NotStarted;
-        script.showing_solution = true;
-        script.goal = GoalProgress::default();
-        script.hints_taken += 1;
+        script.playback.is_ahead_of_recording = false;
+        script.playback.proposed_result = None;
+        script.playback.results.truncate(first_step);
+        script
+            .playback
+            .statements
+            .retain(|statement| script.step_ids.is_within(statement.step, ..first_step));
+        script.playback.at = first_step;
+        script.playback.progress = StepProgress::NotStarted;
+        script.playback.showing_solution = true;
+        script.playback.goal = GoalProgress::default();
+        script.playback.hints_taken += 1;
         self.log_to_journal(Tone::Plain, "the lab is showing one solution");
     }
 }

@@ -22,21 +22,21 @@ impl LessonRunner<'_> {
             return self.pass_text(String::new(), String::new());
         }
 
-        if self.script.progress == StepProgress::NotStarted {
+        if self.script.playback.progress == StepProgress::NotStarted {
             self.keep_step_waiting(StepProgress::Watching {
                 since: self.now(),
                 held: None,
             });
         }
 
-        if self.script.drill.is_some() && !self.script.goal.was_missed {
+        if self.script.drill.is_some() && !self.script.playback.goal.was_missed {
             if !self.poll_fault() {
                 return false;
             }
-            self.script.goal.was_missed = true;
+            self.script.playback.goal.was_missed = true;
 
             let observation = CostSample::of(self.cluster.first_group());
-            self.script.costs.begin_attempt(observation);
+            self.script.playback.costs.begin_attempt(observation);
         }
 
         if !self.coming_goal().experiments.is_empty() && !self.poll_baseline() {
@@ -47,7 +47,7 @@ impl LessonRunner<'_> {
 
     fn coming_goal(&self) -> &Step {
         let script = &*self.script;
-        &script.steps[script.goal_step_of_task(script.at)]
+        &script.steps[script.goal_step_of_task(script.playback.at)]
     }
 
     /// Whether the wait for the fault is over. It takes at most as long as the solution may.
@@ -55,7 +55,7 @@ impl LessonRunner<'_> {
         let StepKind::Goal { within_ms, .. } = self.coming_goal().kind else {
             return true;
         };
-        self.poll_queries_of(self.script.goal_step_of_task(self.script.at));
+        self.poll_queries_of(self.script.goal_step_of_task(self.script.playback.at));
 
         let now = self.now();
         let since = self.step_started_at();
@@ -80,7 +80,7 @@ impl LessonRunner<'_> {
 
     fn is_coming_goal_unmet(&self) -> bool {
         let goal = self.coming_goal();
-        let mut queries = goal.queries.iter().zip(&self.script.goal.readings);
+        let mut queries = goal.queries.iter().zip(&self.script.playback.goal.readings);
         let is_query_unmet = queries.any(|(query, reading)| reading.answer.is_some() && !query.is_met(Some(reading)));
         is_query_unmet
             || goal
@@ -91,7 +91,7 @@ impl LessonRunner<'_> {
 
     /// Whether the primary's rows and the list of healthy nodes are saved.
     fn poll_baseline(&mut self) -> bool {
-        if self.script.goal.test.running.is_none() {
+        if self.script.playback.goal.test.running.is_none() {
             let model = self.cluster.first_group();
             let primary = model.primary_node().filter(|node| node.is_responding());
             let primary = primary.map(|node| node.name.clone());
@@ -100,11 +100,11 @@ impl LessonRunner<'_> {
         }
 
         // A failure is reported by the experiment that needs the rows.
-        if self.script.goal.test.result.take().is_none() {
+        if self.script.playback.goal.test.result.take().is_none() {
             return false;
         }
 
-        self.script.healthy_before_task = healthy_nodes(self.cluster.first_group());
+        self.script.playback.healthy_before_task = healthy_nodes(self.cluster.first_group());
         true
     }
 }

@@ -14,7 +14,7 @@ impl LessonRunner<'_> {
     /// empty, the conditions' values are reported.
     pub(super) fn poll_text_step(&mut self, report_detail: String) -> bool {
         let conditions = self.current_step().holds.clone();
-        if let StepProgress::Reading(_) = self.script.progress {
+        if let StepProgress::Reading(_) = self.script.playback.progress {
             if !conditions.is_empty() && self.suspend_while_broken(&conditions) {
                 return false;
             }
@@ -52,9 +52,9 @@ impl LessonRunner<'_> {
         let now = self.now();
         let script = &mut *self.script;
         if !holds {
-            script.condition_broken_at.get_or_insert(now);
-        } else if script.condition_broken_at.take().is_some() {
-            script.interfering_command = None;
+            script.playback.condition_broken_at.get_or_insert(now);
+        } else if script.playback.condition_broken_at.take().is_some() {
+            script.playback.interfering_command = None;
         }
         script.suspending_command(now).is_some()
     }

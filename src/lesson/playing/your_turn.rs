@@ -29,7 +29,7 @@ pub fn on_user_command(
 
     // The lesson's texts and conditions are about its own query.
     let is_watch = |command: &Command| command.facts().changes_watch;
-    let mut earlier_commands = script.steps.iter().take(script.at).flat_map(Step::commands);
+    let mut earlier_commands = script.steps.iter().take(script.playback.at).flat_map(Step::commands);
     let changes_lab = !command.facts().read_only || (is_watch(command) && earlier_commands.any(is_watch));
 
     let Some(mut runner) = LessonRunner::if_playing(script, cluster) else {
@@ -47,8 +47,8 @@ pub fn on_user_command(
     let wrong_node = script
         .expected_command()
         .and_then(|wanted| describe_wrong_node(wanted, command));
-    runner.script.last_error = wrong_node;
-    runner.script.goal.has_learner_input = true;
+    runner.script.playback.last_error = wrong_node;
+    runner.script.playback.goal.has_learner_input = true;
 
     if runner.script.is_learners_turn() {
         runner.script.record_learners_sql(command, ops);
@@ -56,14 +56,14 @@ pub fn on_user_command(
 
     if is_expected {
         runner.mark_action_start();
-        runner.script.goal.is_learners_attempt = true;
-        runner.script.progress = StepProgress::Running {
+        runner.script.playback.goal.is_learners_attempt = true;
+        runner.script.playback.progress = StepProgress::Running {
             index: 0,
             ops: Some(ops.to_vec()),
             since: runner.now(),
         };
     } else if changes_lab {
-        runner.script.learner_acted = true;
+        runner.script.playback.learner_acted = true;
         if !is_late {
             detours::record_command(runner.script, &runner.cluster.shared, command, ops, undo.as_ref());
         }
@@ -78,14 +78,14 @@ pub fn on_user_command(
 pub fn record_learners_command(script: &mut Script, now: Stamp, command: &Command, is_refused: bool) {
     script.record_command(now, command, is_refused);
     if !is_refused && !command.is_why() && !script.experiments().is_empty() {
-        script.goal.test.request(now);
+        script.playback.goal.test.request(now);
     }
 }
 
 /// The command of a turn that its target state has ended, until the lesson has gone past the next text.
 fn late_command(script: &Script) -> Option<&Command> {
-    let turn = script.turn_ended_by_effect?;
-    let later_steps = script.steps.get(turn + 1..script.at)?;
+    let turn = script.step_index(script.playback.turn_ended_by_effect?)?;
+    let later_steps = script.steps.get(turn + 1..script.playback.at)?;
     let is_recent = later_steps.iter().filter(|step| step.is_text()).count() <= usize::from(script.is_learners_turn());
     match script.steps[turn].commands() {
         [command] if is_recent => Some(command),
@@ -113,7 +113,7 @@ fn describe_wrong_node(wanted: &Command, given: &Command) -> Option<String> {
 
 /// Records that a shell was opened: from now on the learner may change the cluster unseen.
 pub fn on_shell_opened(lesson: &mut Script) {
-    lesson.learner_acted = true;
+    lesson.playback.learner_acted = true;
     if lesson.interactive {
         lesson.learner.shells += 1;
     }
@@ -123,17 +123,20 @@ impl LessonRunner<'_> {
     fn record_deviation(&mut self, command: &Command, undo: Option<Command>) {
         let script = &mut *self.script;
         if let Some(undo) = &undo
-            && script.deviating_command == Some(undo.to_string())
+            && script.playback.deviating_command == Some(undo.to_string())
         {
             // The learner undid the deviating command.
-            script.deviating_command = None;
-            script.interfering_command = None;
+            script.playback.deviating_command = None;
+            script.playback.interfering_command = None;
             return;
         }
 
-        script.deviating_command = Some(command.to_string());
-        if script.condition_broken_at.is_none() {
-            script.interfering_command.clone_from(&script.deviating_command);
+        script.playback.deviating_command = Some(command.to_string());
+        if script.playback.condition_broken_at.is_none() {
+            script
+                .playback
+                .interfering_command
+                .clone_from(&script.playback.deviating_command);
         }
 
         if !script.has_presenter
@@ -141,7 +144,7 @@ impl LessonRunner<'_> {
         {
             let back = undo.map_or(String::new(), |undo| format!("`{undo}` undoes yours, and "));
             let text = format!("the lesson asks for `{wanted}`, not for `{command}`: {back}`[` restarts the chapter");
-            self.script.last_error = Some(format!("this step asks for {wanted}, not for {command}"));
+            self.script.playback.last_error = Some(format!("this step asks for {wanted}, not for {command}"));
             self.log_to_journal(Tone::Plain, text);
         }
     }
@@ -150,45 +153,46 @@ impl LessonRunner<'_> {
     fn is_learner_action(&self, step_index: usize) -> bool {
         let script = &*self.script;
         script.steps.get(step_index).is_some_and(|step| step.by_learner)
-            && script.autoplay_since.is_none()
+            && script.playback.autoplay_since.is_none()
             && script.is_interactive()
     }
 
     /// Whether the next step is the learner's action: the text before it stays on the screen meanwhile.
     pub(super) fn is_next_step_learner_action(&self) -> bool {
-        self.is_learner_action(self.script.at + 1)
+        self.is_learner_action(self.script.playback.at + 1)
     }
 
     /// Whether the lesson waits for the learner's action. Autoplay runs the command itself after the reading time.
     pub(super) fn waits_for_learner(&mut self) -> bool {
-        if self.script.progress == StepProgress::NotStarted && self.is_learner_action(self.script.at) {
+        if self.script.playback.progress == StepProgress::NotStarted && self.is_learner_action(self.script.playback.at)
+        {
             let resolve = |command: &Command| {
                 routing::resolve_primary(self.cluster.first_group(), command).unwrap_or(command.clone())
             };
-            self.script.goal.turn_commands = self.current_step().commands().iter().map(resolve).collect();
-            self.script.progress = StepProgress::AwaitingLearner(self.now());
+            self.script.playback.goal.turn_commands = self.current_step().commands().iter().map(resolve).collect();
+            self.script.playback.progress = StepProgress::AwaitingLearner(self.now());
             return true;
         }
-        matches!(self.script.progress, StepProgress::AwaitingLearner(_)) && !self.is_reading_time_over()
+        matches!(self.script.playback.progress, StepProgress::AwaitingLearner(_)) && !self.is_reading_time_over()
     }
 
     /// Handles a failed check or action: if the learner has deviated from the lesson, the lesson is suspended instead
     /// of ending. Returns whether it is suspended.
     pub(super) fn suspend_if_learner_deviated(&mut self) -> bool {
-        if !self.script.is_interactive() || self.is_step_in_shown_solution() || self.script.has_given_up {
+        if !self.script.is_interactive() || self.is_step_in_shown_solution() || self.script.playback.has_given_up {
             return false;
         }
-        let Some(command) = self.script.deviating_command.clone() else {
+        let Some(command) = self.script.playback.deviating_command.clone() else {
             return false;
         };
 
-        if self.script.condition_broken_at.is_none() {
+        if self.script.playback.condition_broken_at.is_none() {
             let text = "was not part of the lesson. The lesson is paused: Space resets the cluster and resumes it.";
             self.log_to_journal(Tone::Plain, format!("`{command}` {text}"));
         }
 
-        self.script.condition_broken_at = Some(self.now());
-        self.script.interfering_command = Some(command);
+        self.script.playback.condition_broken_at = Some(self.now());
+        self.script.playback.interfering_command = Some(command);
         true
     }
 }

@@ -3,7 +3,7 @@
 use replab_cluster::decisions::step_record::StepRecord;
 use serde::{Deserialize, Serialize};
 
-use crate::script::{HandIn, Script};
+use crate::script::{HandIn, Script, ScriptFile};
 
 /// An unfinished attempt at a lesson.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ impl Bookmark {
     }
 
     /// A hand-in resumes only the same student's work, and a drill only the same fault.
-    pub fn fits(&self, script: &Script) -> bool {
+    pub fn fits(&self, script: &ScriptFile) -> bool {
         self.student() == script.student() && self.seed == script.drill.as_ref().map(|drill| drill.seed)
     }
 
@@ -49,7 +49,7 @@ impl Bookmark {
     }
 }
 
-impl Script {
+impl ScriptFile {
     /// Whether it is a student's copy, or will be handed in.
     pub fn is_homework(&self) -> bool {
         self.is_student_copy || self.hand_in.is_some()
@@ -58,28 +58,6 @@ impl Script {
     /// Whose homework this is; None in self-study.
     pub fn student(&self) -> Option<&str> {
         self.hand_in.as_ref().map(|hand_in| hand_in.name.as_str())
-    }
-
-    /// The learner's position and results. `lab` is the ID of the running lab.
-    pub fn bookmark(&self, lab: &str) -> Bookmark {
-        let save = |(at, record): (&usize, &StepRecord)| {
-            Some(SavedResult {
-                step: *at,
-                name: self.steps.get(*at)?.name.clone(),
-                record: *record,
-            })
-        };
-        let chapter = self.chapter_of(self.current_index()).filter(|(number, _)| *number > 1);
-
-        Bookmark {
-            first_lab: self.learner.first_lab.as_deref().unwrap_or(lab).to_owned(),
-            chapter: chapter.map(|(_, name)| name.to_owned()),
-            chapter_number: chapter.map(|(number, _)| number),
-            seed: self.drill.as_ref().map(|drill| drill.seed),
-            hand_in: self.hand_in.clone(),
-            results: self.learner.steps.iter().filter_map(save).collect(),
-            has_worked_on_task: self.learner.has_worked_on_task,
-        }
     }
 
     /// The first step of the bookmark's chapter; 0 if the lesson no longer has that chapter.
@@ -101,6 +79,28 @@ impl Script {
             _ => named.contains(&saved.step).then_some(saved.step),
         }
     }
+}
+
+impl Script {
+    /// The learner's position and results. `lab` is the ID of the running lab.
+    pub fn bookmark(&self, lab: &str) -> Bookmark {
+        let save = |(step, record): (usize, StepRecord)| SavedResult {
+            step,
+            name: self.steps[step].name.clone(),
+            record,
+        };
+        let chapter = self.chapter_of(self.current_index()).filter(|(number, _)| *number > 1);
+
+        Bookmark {
+            first_lab: self.learner.first_lab.as_deref().unwrap_or(lab).to_owned(),
+            chapter: chapter.map(|(_, name)| name.to_owned()),
+            chapter_number: chapter.map(|(number, _)| number),
+            seed: self.drill.as_ref().map(|drill| drill.seed),
+            hand_in: self.hand_in.clone(),
+            results: self.step_records().map(save).collect(),
+            has_worked_on_task: self.learner.has_worked_on_task,
+        }
+    }
 
     /// Takes over the results of an earlier lab.
     pub(crate) fn restore_results(&mut self, bookmark: &Bookmark) {
@@ -111,14 +111,14 @@ impl Script {
                 continue;
             };
 
-            self.learner.steps.insert(step, saved.record);
-            self.hints_taken = self.hints_taken.saturating_add(saved.record.hints);
+            self.set_step_record(step, saved.record);
+            self.playback.hints_taken = self.playback.hints_taken.saturating_add(saved.record.hints);
 
             let choice_count = self.question_at_step(step).map_or(0, |question| question.choices.len());
             if let Some(choice) = saved.record.first_answer
                 && choice < choice_count
             {
-                self.answers.insert(step, choice);
+                self.set_answer(step, choice);
             }
         }
     }

@@ -41,22 +41,26 @@ impl Script {
 
     /// Whether the cluster is no longer as the lesson needs it, because of a detour.
     pub(crate) fn is_on_detour(&self, now: Stamp) -> bool {
-        if !self.allows_detour() || self.jump.is_some() {
+        if !self.allows_detour() || self.playback.jump.is_some() {
             return false;
         }
-        let has_changes = self.detour.iter().any(|command| command.has_changed_cluster(now));
+        let has_changes = self
+            .playback
+            .detour
+            .iter()
+            .any(|command| command.has_changed_cluster(now));
         let needs_cluster = !self.only_texts_remain();
         (has_changes && needs_cluster) || self.lasting_mistake(now).is_some() || self.suspending_command(now).is_some()
     }
 
     /// Whether the next key rebuilds the cluster instead of continuing: after a detour, or because the file has changed.
     pub fn offers_rebuild(&self, now: Stamp) -> bool {
-        self.reread.is_none() && (self.outdated.is_some() || self.is_on_detour(now))
+        self.playback.reread.is_none() && (self.playback.outdated.is_some() || self.is_on_detour(now))
     }
 
     /// Why the current step has failed, if it is waiting for a rebuild.
     pub fn failure_of_current_step(&self) -> Option<&str> {
-        match &self.mistake.as_ref()?.kind {
+        match &self.playback.mistake.as_ref()?.kind {
             MistakeKind::StepFailed(why) | MistakeKind::Forbidden(why) => Some(why),
             MistakeKind::Stopped(_) | MistakeKind::Promoted(_) => None,
         }
@@ -64,24 +68,25 @@ impl Script {
 
     /// Whether the user may decline the rebuild, and continue on the cluster as it is.
     pub fn can_keep_cluster(&self, now: Stamp) -> bool {
-        let is_stuck = self.condition_broken_at.is_some() && !matches!(self.progress, StepProgress::Reading(_));
+        let is_stuck =
+            self.playback.condition_broken_at.is_some() && !matches!(self.playback.progress, StepProgress::Reading(_));
         let has_failed = is_stuck || self.failure_of_current_step().is_some();
         self.offers_rebuild(now) && !has_failed && !self.needs_new_lab()
     }
 
     /// Declines the rebuild.
     pub(crate) fn keep_cluster(&mut self) {
-        self.detour.clear();
-        self.outdated = None;
-        self.mistake = None;
-        self.expected_roles = None;
-        self.interfering_command = None;
+        self.playback.detour.clear();
+        self.playback.outdated = None;
+        self.playback.mistake = None;
+        self.playback.expected_roles = None;
+        self.playback.interfering_command = None;
     }
 
     /// Whether only the lesson's closing texts remain, which say nothing about the cluster.
     pub(crate) fn only_texts_remain(&self) -> bool {
         let is_general =
             |step: &Step| matches!(step.kind, StepKind::Say(_)) && step.highlights.is_empty() && step.show.is_empty();
-        self.steps.iter().skip(self.at).all(is_general)
+        self.steps.iter().skip(self.playback.at).all(is_general)
     }
 }

@@ -9,11 +9,11 @@ impl Script {
         let first_visible_entry = self.first_visible_journal_entry();
         let hides_causes = self.goal_that_hides_causes().is_some();
         let hides_panels = self.task_that_hides_journal().is_some_and(|task| {
-            let record = self.learner.steps.get(&self.goal_step_of_task(task));
+            let record = self.step_record(self.goal_step_of_task(task));
             self.steps[task].hides_panels && !record.is_some_and(|record| record.asked_why)
         });
 
-        let mut remaining = self.steps.iter().skip(self.at);
+        let mut remaining = self.steps.iter().skip(self.playback.at);
         let has_question = remaining.any(|step| step.revealed_question_index().is_some());
         let begins_task = self
             .current_step()
@@ -25,7 +25,7 @@ impl Script {
             hides_faults: first_visible_entry > 0 && hides_causes,
             hides_causes,
             hides_diagnosis: hides_causes || (self.interactive && has_question),
-            hides_highlights: (begins_task || self.has_open_task()) && self.hints == 0,
+            hides_highlights: (begins_task || self.has_open_task()) && self.playback.hints == 0,
         }
     }
 }

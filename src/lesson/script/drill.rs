@@ -23,7 +23,7 @@
 use replab_cluster::decisions::step_record::{Solver, StepRecord};
 use serde::{Deserialize, Serialize};
 
-use crate::script::{Script, StepKind};
+use crate::script::{Script, ScriptFile, StepKind};
 
 /// The variant that a play of a drill has drawn.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +50,7 @@ impl Drill {
     }
 }
 
-impl Script {
+impl ScriptFile {
     /// Shows a drill's causes in this order, which has the index of each variant once.
     pub fn show_causes_in_order(&mut self, order: &[usize]) {
         if let Some(drill) = &mut self.drill {
@@ -59,50 +59,58 @@ impl Script {
         }
     }
 
+    /// `order` has the old index of each choice. Returns the index of the question, unless it has other choices.
+    fn reorder_causes(&mut self, order: &[usize]) -> Option<usize> {
+        let at = self.goal_step_of_task(0) + 1;
+        let StepKind::Ask(question) = &mut self.steps.get_mut(at)?.kind else {
+            return None;
+        };
+        if order.len() != question.choices.len() {
+            return None;
+        }
+
+        question.choices = order.iter().map(|old| question.choices[*old].clone()).collect();
+        question.answer = reordered_index(order, question.answer);
+        Some(at)
+    }
+}
+
+fn reordered_index(order: &[usize], old: usize) -> usize {
+    order.iter().position(|index| *index == old).unwrap_or(old)
+}
+
+impl Script {
     /// Puts the causes and the learner's answer back into the order of the file, by which they are graded.
     pub fn restore_order_of_causes(&mut self) {
-        let Some(drill) = &mut self.drill else { return };
+        let Some(drill) = &mut self.file.drill else { return };
         let shown = std::mem::take(&mut drill.shown_order);
         let mut order: Vec<usize> = (0..shown.len()).collect();
         order.sort_by_key(|position| shown[*position]);
-        self.reorder_causes(&order);
+        let Some(question) = self.file.reorder_causes(&order).and_then(|at| self.step_id(at)) else {
+            return;
+        };
+
+        if let Some(answer) = self.playback.answers.get_mut(&question) {
+            *answer = reordered_index(&order, *answer);
+        }
+        if let Some(record) = self.learner.steps.get_mut(&question) {
+            record.first_answer = record.first_answer.map(|old| reordered_index(&order, old));
+        }
     }
 
     /// Where the screen shows the current question's choice that has this index in the file.
     pub fn shown_position_of_choice(&self, index: usize) -> usize {
         match &self.drill {
-            Some(drill) if self.at == self.goal_step_of_task(0) + 1 => {
-                let position = drill.shown_order.iter().position(|shown| *shown == index);
-                position.unwrap_or(index)
+            Some(drill) if self.playback.at == self.goal_step_of_task(0) + 1 => {
+                reordered_index(&drill.shown_order, index)
             }
             _ => index,
         }
     }
 
-    /// `order` has the old index of each choice.
-    fn reorder_causes(&mut self, order: &[usize]) {
-        let at = self.goal_step_of_task(0) + 1;
-        let Some(StepKind::Ask(question)) = self.steps.get_mut(at).map(|step| &mut step.kind) else {
-            return;
-        };
-        if order.len() != question.choices.len() {
-            return;
-        }
-
-        let new_index = |old: usize| order.iter().position(|index| *index == old).unwrap_or(old);
-        question.choices = order.iter().map(|old| question.choices[*old].clone()).collect();
-        question.answer = new_index(question.answer);
-        if let Some(answer) = self.answers.get_mut(&at) {
-            *answer = new_index(*answer);
-        }
-        if let Some(record) = self.learner.steps.get_mut(&at) {
-            record.first_answer = record.first_answer.map(new_index);
-        }
-    }
-
     /// Whether the repair in a drill was the learner's own, so that its debrief has something to compare.
     pub fn has_learner_solved_drill(&self) -> bool {
-        let record = self.learner.steps.get(&self.goal_step_of_task(0));
+        let record = self.step_record(self.goal_step_of_task(0));
         record.is_some_and(|record| record.solved_by == Some(Solver::Learner))
     }
 
@@ -114,7 +122,7 @@ impl Script {
         if self.displayed_text_index() != Some(goal + 2) {
             return None;
         }
-        self.learner.steps.get(&goal)
+        self.step_record(goal)
     }
 }
 

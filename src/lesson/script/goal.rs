@@ -61,7 +61,8 @@ impl Script {
 
     /// Whether the lesson waits for the learner to run the commands of a step.
     pub fn is_learners_turn(&self) -> bool {
-        matches!(self.progress, StepProgress::AwaitingLearner(_)) && self.current_step().is_some_and(|s| s.by_learner)
+        matches!(self.playback.progress, StepProgress::AwaitingLearner(_))
+            && self.current_step().is_some_and(|s| s.by_learner)
     }
 
     /// Whether the current step describes its goal in sentences of its own.
@@ -72,7 +73,7 @@ impl Script {
     /// Whether all conditions and queries of the current goal held when they were last checked.
     pub fn is_goal_met(&self) -> bool {
         let mut queries = self.current_goal_queries();
-        self.met.iter().all(|is_met| *is_met) && queries.all(|(query, reading)| query.is_met(reading))
+        self.playback.met.iter().all(|is_met| *is_met) && queries.all(|(query, reading)| query.is_met(reading))
     }
 
     /// The conditions that the learner is to make true now: a task's goal, or the target state of a "Your turn".
@@ -88,9 +89,9 @@ impl Script {
         let queries = self
             .current_step()
             .into_iter()
-            .flat_map(|step| step.queries_during(self.goal.test.fault.as_ref()));
+            .flat_map(|step| step.queries_during(self.playback.goal.test.fault.as_ref()));
         queries
             .enumerate()
-            .map(|(index, query)| (query, self.goal.readings.get(index)))
+            .map(|(index, query)| (query, self.playback.goal.readings.get(index)))
     }
 }

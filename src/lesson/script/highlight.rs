@@ -7,7 +7,7 @@ use replab_cluster::command::{Command, closest_spelling};
 use replab_data::{NodeName, Stamp};
 use serde::{Deserialize, Serialize};
 
-use crate::script::{Script, Step, StepProgress};
+use crate::script::{Script, ScriptFile, Step, StepProgress};
 
 /// A condition counts as ended only after this time: metrics flicker.
 const DEBOUNCE_MS: u64 = 1_000;
@@ -127,6 +127,23 @@ impl TryFrom<String> for HighlightTarget {
     }
 }
 
+impl ScriptFile {
+    /// Whether any text is about the learner's own row.
+    pub(crate) fn highlights_own_row(&self) -> bool {
+        let mut all = self.steps.iter().flat_map(|step| &step.highlights);
+        all.any(|target| *target == HighlightTarget::Part(ScreenPart::OwnRow))
+    }
+
+    /// How many texts there are up to a step, its own among them.
+    pub fn page_number_of_step(&self, step: usize) -> usize {
+        self.steps.iter().take(step + 1).filter(|step| step.is_text()).count()
+    }
+
+    pub fn text_count(&self) -> usize {
+        self.page_number_of_step(self.steps.len())
+    }
+}
+
 impl Script {
     /// The step whose text is on the screen: its metrics are shown.
     pub fn displayed_text_step(&self) -> Option<&Step> {
@@ -135,7 +152,7 @@ impl Script {
 
     /// The highlights of the current text.
     pub fn highlights(&self) -> &[HighlightTarget] {
-        if self.reread.is_none() && self.disclosure().hides_highlights {
+        if self.playback.reread.is_none() && self.disclosure().hides_highlights {
             return &[];
         }
         self.displayed_text_step().map_or(&[], |step| &step.highlights)
@@ -169,28 +186,17 @@ impl Script {
         latest.any(|target| *target == HighlightTarget::Part(ScreenPart::OwnRow))
     }
 
-    /// Whether any text is about the learner's own row.
-    pub(crate) fn highlights_own_row(&self) -> bool {
-        let mut all = self.steps.iter().flat_map(|step| &step.highlights);
-        all.any(|target| *target == HighlightTarget::Part(ScreenPart::OwnRow))
-    }
-
     /// The number of the current text, from 1, and how many texts there are. Checks and actions don't count.
     pub fn page_number_and_total(&self) -> (usize, usize) {
         (
             self.displayed_text_index().map_or(0, |at| self.page_number_of_step(at)),
-            self.page_number_of_step(self.steps.len()),
+            self.text_count(),
         )
-    }
-
-    /// How many texts there are up to a step, its own among them.
-    pub fn page_number_of_step(&self, step: usize) -> usize {
-        self.steps.iter().take(step + 1).filter(|step| step.is_text()).count()
     }
 
     /// The command that the lesson now leaves to the learner.
     pub fn expected_command(&self) -> Option<&Command> {
-        if let StepProgress::AwaitingLearner(_) = self.progress
+        if let StepProgress::AwaitingLearner(_) = self.playback.progress
             && let [wanted] = self.current_commands()
         {
             Some(wanted)
@@ -201,23 +207,24 @@ impl Script {
 
     /// Whether the condition of the current text has ended while it is read.
     pub fn is_text_stale(&self, now: Stamp) -> bool {
-        let is_reading = matches!(self.progress, StepProgress::Reading(_));
+        let is_reading = matches!(self.playback.progress, StepProgress::Reading(_));
         is_reading
             && self
+                .playback
                 .condition_broken_at
                 .is_some_and(|since| now.ms_since(since) >= DEBOUNCE_MS)
     }
 
     /// The user's command that broke the lesson's condition, while the lesson is suspended for it.
     pub fn suspending_command(&self, now: Stamp) -> Option<&str> {
-        let is_reading = matches!(self.progress, StepProgress::Reading(_));
+        let is_reading = matches!(self.playback.progress, StepProgress::Reading(_));
         let is_broken = if is_reading {
             self.is_text_stale(now)
         } else {
-            self.condition_broken_at.is_some()
+            self.playback.condition_broken_at.is_some()
         };
         if is_broken {
-            self.interfering_command.as_deref()
+            self.playback.interfering_command.as_deref()
         } else {
             None
         }

@@ -8,7 +8,7 @@ use replab_data::Stamp;
 use replab_data::text::clip_chars;
 use serde::{Deserialize, Serialize};
 
-use crate::script::{Script, StepKind};
+use crate::script::{Script, StepId, StepKind};
 
 /// How many commands are recorded. Later ones are only counted.
 const COMMANDS_MAX: usize = 1_000;
@@ -37,20 +37,16 @@ pub struct LearnerCommand {
 /// The learner's work. It stays empty in a headless run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LearnerRecord {
-    /// By the index of the step.
-    pub steps: BTreeMap<usize, StepRecord>,
+    pub(crate) steps: BTreeMap<StepId, StepRecord>,
     /// The step of the attempt in progress, and when that began.
-    pub attempt: Option<(usize, Stamp)>,
+    pub attempt: Option<(StepId, Stamp)>,
     /// If the lesson was resumed, the ID of the lab in which the learner began it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_lab: Option<String>,
     /// When the lesson's end was first reached.
     pub finished_at: Option<Stamp>,
     /// Whether the learner got to the last text, with nothing left to do but to close it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_reached_last_text: bool,
     /// Whether the learner has given a command during a task, or had a shell then.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_worked_on_task: bool,
     pub commands: Vec<LearnerCommand>,
     /// How many more commands there were.
@@ -64,12 +60,19 @@ impl LearnerRecord {
     pub fn has_work(&self) -> bool {
         self.has_worked_on_task || self.steps.values().any(StepRecord::has_work)
     }
+}
 
-    /// The record of a step, with the time of an attempt that is still in progress.
-    pub fn of_step(&self, step: usize, now: Stamp) -> StepRecord {
-        let record = self.steps.get(&step).copied().unwrap_or_default();
-        let open_ms = match self.attempt {
-            Some((attempt_step, since)) if attempt_step == step => now.ms_since(since),
+impl Script {
+    /// What the learner has done in the step with this index.
+    pub fn step_record(&self, step: usize) -> Option<&StepRecord> {
+        self.learner.steps.get(&self.step_id(step)?)
+    }
+
+    /// The same, with the time of an attempt that is still in progress.
+    pub fn step_record_until(&self, step: usize, now: Stamp) -> StepRecord {
+        let record = self.step_record(step).copied().unwrap_or_default();
+        let open_ms = match self.learner.attempt {
+            Some((id, since)) if self.step_index(id) == Some(step) => now.ms_since(since),
             _ => 0,
         };
         StepRecord {
@@ -77,19 +80,40 @@ impl LearnerRecord {
             ..record
         }
     }
-}
 
-impl Script {
+    /// All records, each with the index of its step.
+    pub fn step_records(&self) -> impl Iterator<Item = (usize, StepRecord)> {
+        let records = self.learner.steps.iter();
+        records.filter_map(|(id, record)| Some((self.step_index(*id)?, *record)))
+    }
+
+    /// Does nothing if there is no step with this index.
+    pub fn set_step_record(&mut self, step: usize, record: StepRecord) {
+        if let Some(id) = self.step_id(step) {
+            self.learner.steps.insert(id, record);
+        }
+    }
+
+    /// Replaces all records.
+    pub fn set_step_records(&mut self, records: impl IntoIterator<Item = (usize, StepRecord)>) {
+        self.learner.steps.clear();
+        for (step, record) in records {
+            self.set_step_record(step, record);
+        }
+    }
+
     fn update_record(&mut self, step: usize, change: impl FnOnce(&mut StepRecord)) {
-        if self.interactive {
-            change(self.learner.steps.entry(step).or_default());
+        if self.interactive
+            && let Some(id) = self.step_id(step)
+        {
+            change(self.learner.steps.entry(id).or_default());
         }
     }
 
     /// Records the hints that the current step shows.
     pub(crate) fn record_hints(&mut self) {
-        let shown = self.hints;
-        self.update_record(self.at, |record| {
+        let shown = self.playback.hints;
+        self.update_record(self.playback.at, |record| {
             record.hints = record.hints.max(shown + usize::from(record.asked_why));
         });
     }
@@ -100,7 +124,7 @@ impl Script {
             return;
         };
 
-        self.hints_taken += 1;
+        self.playback.hints_taken += 1;
         self.update_record(goal, |record| {
             record.asked_why = true;
             record.hints += 1;
@@ -109,19 +133,19 @@ impl Script {
 
     /// Records an answer to the current question.
     pub(crate) fn record_answer(&mut self, choice: usize) {
-        self.answers.insert(self.at, choice);
-        self.update_record(self.at, |record| {
+        self.set_answer(self.playback.at, choice);
+        self.update_record(self.playback.at, |record| {
             record.first_answer.get_or_insert(choice);
         });
     }
 
     /// Records that the lab passes the current question, or runs the current step of a solution.
     pub(crate) fn record_given_away(&mut self) {
-        let is_question = self.question_at_step(self.at).is_some();
+        let is_question = self.question_at_step(self.playback.at).is_some();
         let step = if is_question {
-            self.at
+            self.playback.at
         } else {
-            self.goal_step_of_task(self.at)
+            self.goal_step_of_task(self.playback.at)
         };
         self.update_record(step, |record| {
             record.is_given_away |= record.first_answer.is_none() && record.solved_by.is_none();
@@ -130,8 +154,8 @@ impl Script {
 
     /// Records that the current goal is reached.
     pub(crate) fn record_goal_reached(&mut self) {
-        let is_learners_attempt = self.is_interactive() && !self.showing_solution;
-        self.update_record(self.at, |record| {
+        let is_learners_attempt = self.is_interactive() && !self.playback.showing_solution;
+        self.update_record(self.playback.at, |record| {
             let solver = if is_learners_attempt && !record.is_given_away {
                 Solver::Learner
             } else {
@@ -146,8 +170,10 @@ impl Script {
     /// Records that the learner gives up the current task. A goal that was reached in an earlier attempt keeps its
     /// points.
     pub(crate) fn record_given_up(&mut self) {
-        self.has_given_up = true;
-        self.update_record(self.at, |record| record.is_given_up = record.solved_by.is_none());
+        self.playback.has_given_up = true;
+        self.update_record(self.playback.at, |record| {
+            record.is_given_up = record.solved_by.is_none()
+        });
     }
 
     /// Begins and ends attempts, and notes the lesson's end. Called whenever the lesson has to wait.
@@ -156,28 +182,28 @@ impl Script {
             return;
         }
 
-        let is_learners_attempt = self.jump.is_none() && !self.showing_solution;
+        let is_learners_attempt = self.playback.jump.is_none() && !self.playback.showing_solution;
         let is_open = is_learners_attempt && (self.is_awaiting_answer() || self.has_open_task());
         self.learner.has_worked_on_task |= is_open && self.has_open_task() && self.learner.shells > 0;
-        let open = is_open.then_some(self.at);
-        if open != self.learner.attempt.map(|(step, _)| step) {
-            if let Some((step, since)) = self.learner.attempt {
-                self.update_record(step, |record| record.ms += now.ms_since(since));
+        let open = self.current_step_id().filter(|_| is_open);
+        if open != self.learner.attempt.map(|(id, _)| id) {
+            if let Some((id, since)) = self.learner.attempt {
+                self.learner.steps.entry(id).or_default().ms += now.ms_since(since);
             }
-            if let Some(step) = open {
-                self.update_record(step, |record| record.attempts += 1);
+            if let Some(id) = open {
+                self.learner.steps.entry(id).or_default().attempts += 1;
             }
-            self.learner.attempt = open.map(|step| (step, now));
+            self.learner.attempt = open.map(|id| (id, now));
         }
 
-        if self.is_over() && self.results.len() == self.steps.len() {
+        if self.is_over() && self.playback.results.len() == self.steps.len() {
             self.learner.finished_at.get_or_insert(now);
         }
         self.learner.has_reached_last_text |= self.is_at_last_text();
     }
 
     fn is_at_last_text(&self) -> bool {
-        let Some([current, later @ ..]) = self.steps.get(self.at..) else {
+        let Some([current, later @ ..]) = self.steps.get(self.playback.at..) else {
             return false;
         };
         let is_only_read = matches!(
@@ -214,13 +240,7 @@ impl Script {
             return None;
         }
 
-        let is_answered = |at: usize| {
-            self.learner
-                .steps
-                .get(&at)
-                .is_some_and(|record| record.first_answer.is_some())
-        };
-
+        let is_answered = |at: usize| self.step_record(at).is_some_and(|record| record.first_answer.is_some());
         for (at, step) in self.steps.iter().enumerate() {
             if matches!(step.kind, StepKind::Task(_)) {
                 return Some((at, "a task"));

@@ -123,14 +123,14 @@ fn describe_loss(verification: &Verification) -> String {
 impl Script {
     /// The mistake, unless it is only a restart in progress.
     pub(super) fn lasting_mistake(&self, now: Stamp) -> Option<&Mistake> {
-        let mistake = self.mistake.as_ref()?;
+        let mistake = self.playback.mistake.as_ref()?;
         let may_be_restart = matches!(mistake.kind, MistakeKind::Stopped(_)) && now.ms_since(mistake.at) < RESTART_MS;
         (!may_be_restart).then_some(mistake)
     }
 
     /// The mistake that the screen shows instead of the lesson's text.
     pub fn shown_mistake(&self, now: Stamp) -> Option<&Mistake> {
-        if !self.interactive || self.reread.is_some() || self.offers_rebuild(now) {
+        if !self.interactive || self.playback.reread.is_some() || self.offers_rebuild(now) {
             return None;
         }
         self.lasting_mistake(now)

@@ -16,7 +16,7 @@ const WORD_MS: usize = 320;
 impl Script {
     /// The current reading speed, as a multiple of the usual pace.
     pub fn reading_speed_factor(&self) -> f64 {
-        let index = usize::try_from(self.speed.saturating_add(DEFAULT_SPEED)).unwrap_or(0);
+        let index = usize::try_from(self.playback.speed.saturating_add(DEFAULT_SPEED)).unwrap_or(0);
         SPEEDS[index.min(SPEEDS.len() - 1)]
     }
 
@@ -24,22 +24,23 @@ impl Script {
     pub(crate) fn change_pace(&mut self, faster: bool) {
         let max_speed = SPEEDS.len() as i8 - 1 - DEFAULT_SPEED;
         let wanted = if faster {
-            self.speed.saturating_add(1)
+            self.playback.speed.saturating_add(1)
         } else {
-            self.speed.saturating_sub(1)
+            self.playback.speed.saturating_sub(1)
         };
-        self.speed = wanted.clamp(-DEFAULT_SPEED, max_speed);
+        self.playback.speed = wanted.clamp(-DEFAULT_SPEED, max_speed);
     }
 
     /// With autoplay: how many milliseconds the text still stays, and how many in all. None if the lesson waits for the
     /// user or for a condition, if an earlier text is read again, or during a detour.
     pub fn autoplay_left_and_total_ms(&self, now: Stamp) -> Option<(u64, u64)> {
-        let (StepProgress::Reading(shown_since) | StepProgress::AwaitingLearner(shown_since)) = self.progress else {
+        let (StepProgress::Reading(shown_since) | StepProgress::AwaitingLearner(shown_since)) = self.playback.progress
+        else {
             return None;
         };
-        let autoplay_since = self.autoplay_since?;
-        let has_detour = !self.detour.is_empty() && self.is_on_detour(now);
-        if self.reread.is_some() || self.outdated.is_some() || has_detour {
+        let autoplay_since = self.playback.autoplay_since?;
+        let has_detour = !self.playback.detour.is_empty() && self.is_on_detour(now);
+        if self.playback.reread.is_some() || self.playback.outdated.is_some() || has_detour {
             return None;
         }
 

@@ -71,7 +71,7 @@ impl ExpectedResult {
 impl Script {
     /// Whether the current step is retrying its statement.
     pub(crate) fn is_retrying(&self) -> bool {
-        self.current_step().and_then(Step::query).is_some() && self.progress.command_or_attempt_index() > 0
+        self.current_step().and_then(Step::query).is_some() && self.playback.progress.command_or_attempt_index() > 0
     }
 
     /// Whether this is not the answer that the current step waits for, and there is time for another try.
@@ -82,7 +82,7 @@ impl Script {
 
         let StepProgress::Running {
             ops: Some(ops), since, ..
-        } = &self.progress
+        } = &self.playback.progress
         else {
             return false;
         };

@@ -3,7 +3,7 @@
 use replab_cluster::lesson_policy::HiddenEntries;
 use serde::{Deserialize, Serialize};
 
-use crate::script::{Script, Step, StepKind, StepProgress};
+use crate::script::{Script, ScriptFile, Step, StepKind, StepProgress};
 
 /// A question to the learner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,7 +23,7 @@ impl QuizQuestion {
     }
 }
 
-impl Script {
+impl ScriptFile {
     /// The question of a step.
     pub fn question_at_step(&self, step: usize) -> Option<&QuizQuestion> {
         if let StepKind::Ask(question) = &self.steps.get(step)?.kind {
@@ -32,16 +32,34 @@ impl Script {
             None
         }
     }
+}
+
+impl Script {
+    /// The choice with which the question at this step was answered last.
+    pub fn answer_to(&self, step: usize) -> Option<usize> {
+        self.playback.answers.get(&self.step_id(step)?).copied()
+    }
+
+    pub fn has_answers(&self) -> bool {
+        self.playback.answers.keys().any(|id| self.step_index(*id).is_some())
+    }
+
+    /// Shows a question as answered, without recording that for the learner.
+    pub fn set_answer(&mut self, step: usize, choice: usize) {
+        if let Some(id) = self.step_id(step) {
+            self.playback.answers.insert(id, choice);
+        }
+    }
 
     /// Whether the latest answer to the question of a step was right; None if it has no answer.
     pub fn is_answered_correctly(&self, step: usize) -> Option<bool> {
-        Some(*self.answers.get(&step)? == self.question_at_step(step)?.answer)
+        Some(self.answer_to(step)? == self.question_at_step(step)?.answer)
     }
 
     /// The answer that counts for the question of a step. A later one was given after the right answer had been shown.
     pub fn first_answer(&self, step: usize) -> Option<usize> {
-        let recorded = self.learner.steps.get(&step).and_then(|record| record.first_answer);
-        recorded.or(self.answers.get(&step).copied())
+        let recorded = self.step_record(step).and_then(|record| record.first_answer);
+        recorded.or(self.answer_to(step))
     }
 
     /// Whether [`Self::first_answer`] was right; None if the question has no answer.
@@ -52,7 +70,7 @@ impl Script {
     /// Whether the right answer to the question of a step must not be printed: a student's copy has passed it without
     /// an answer.
     pub fn hides_answer(&self, step: usize) -> bool {
-        self.is_student_copy && !self.answers.contains_key(&step)
+        self.is_student_copy && self.answer_to(step).is_none()
     }
 
     /// The right answer to the question of a step, and whether the user's was right.
@@ -76,7 +94,7 @@ impl Script {
         let revealed = self
             .steps
             .iter()
-            .take(self.at)
+            .take(self.playback.at)
             .filter_map(Step::revealed_question_index);
         let answered: Vec<bool> = revealed.filter_map(|step| self.is_first_answer_correct(step)).collect();
         (answered.iter().filter(|right| **right).count(), answered.len())
@@ -84,18 +102,18 @@ impl Script {
 
     /// Whether a question waits for its answer.
     pub fn is_awaiting_answer(&self) -> bool {
-        matches!(self.progress, StepProgress::Asking(_))
+        matches!(self.playback.progress, StepProgress::Asking(_))
     }
 
     /// What the journal hides: the preparation of a task, and while a question is asked, what was done for it since the
     /// text before.
     pub fn hidden_journal_entries(&self) -> HiddenEntries {
-        let entries_after = |step: usize| self.results.get(step).map_or(0, |result| result.after);
+        let entries_after = |step: usize| self.playback.results.get(step).map_or(0, |result| result.after);
         let question = if self.is_awaiting_answer()
-            && let Some(earlier_steps) = self.steps.get(..self.at)
+            && let Some(earlier_steps) = self.steps.get(..self.playback.at)
         {
             let start = earlier_steps.iter().rposition(Step::is_text).map_or(0, entries_after);
-            let end = self.at.checked_sub(1).map_or(0, entries_after);
+            let end = self.playback.at.checked_sub(1).map_or(0, entries_after);
             start..end
         } else {
             0..0

@@ -53,7 +53,7 @@ impl Script {
 
     /// Whether the test would only start or continue if the learner asks for it.
     pub fn offers_test(&self) -> bool {
-        let test = &self.goal.test;
+        let test = &self.playback.goal.test;
         if self.is_testing_repair() {
             return test.needs_request && test.running.is_none() && self.next_experiment().is_some();
         }
@@ -61,18 +61,18 @@ impl Script {
     }
 
     pub fn is_testing_repair(&self) -> bool {
-        self.goal.test.passed.is_some()
+        self.playback.goal.test.passed.is_some()
     }
 
     /// Whether the running test has restarted the servers.
     pub(crate) fn has_test_restarted(&self) -> bool {
-        let passed = self.goal.test.passed.unwrap_or(0);
+        let passed = self.playback.goal.test.passed.unwrap_or(0);
         self.experiments().iter().take(passed).any(Experiment::is_restart)
     }
 
     /// The experiment that is running or comes next. After a restart, the others are repeated.
     pub(crate) fn next_experiment(&self) -> Option<&Experiment> {
-        let passed = self.goal.test.passed?;
+        let passed = self.playback.goal.test.passed?;
         let all = self.experiments();
         if !self.has_test_restarted() {
             return all.get(passed);

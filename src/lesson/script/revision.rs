@@ -17,7 +17,7 @@ pub struct Revision {
     pub steps: Vec<Step>,
     /// For each step of the previous version, its index in this one. None if it was removed.
     pub moved_to: Vec<Option<usize>>,
-    /// See [`Script::limits_learner_sql`].
+    /// See [`super::ScriptFile::limits_learner_sql`].
     pub limits_learner_sql: bool,
     /// Whether its cluster, settings or clients differ from those with which the lab was opened.
     pub needs_new_lab: bool,
@@ -76,12 +76,15 @@ fn plays_differently(steps: &[Step], played: &[Step]) -> bool {
 impl Script {
     /// Whether only another lab can play the file as it is now.
     pub fn needs_new_lab(&self) -> bool {
-        self.outdated.as_ref().is_some_and(|outdated| outdated.needs_new_lab)
+        self.playback
+            .outdated
+            .as_ref()
+            .is_some_and(|outdated| outdated.needs_new_lab)
     }
 
     /// Whether a revision would be applied now. A jump counts on its steps, and homework is graded by them.
     pub fn accepts_revision(&self) -> bool {
-        self.jump.is_none() && !self.is_homework()
+        self.playback.jump.is_none() && !self.is_homework()
     }
 
     pub fn revise(&mut self, revision: &Revision, now: Stamp) {
@@ -90,34 +93,36 @@ impl Script {
         }
 
         let has_failed = self.fatal_step_index().is_some();
-        let played = match self.outdated.take() {
+        let played = match self.playback.outdated.take() {
             Some(outdated) => outdated.played,
             None => self.played_steps().to_vec(),
         };
         let (position, keeps_progress) = self.position_in(revision);
 
-        self.move_records(revision, position);
-        self.title.clone_from(&revision.title);
-        self.summary.clone_from(&revision.summary);
-        self.steps.clone_from(&revision.steps);
+        self.move_positions(revision, position);
+        self.forget_answers_to_changed_choices(revision);
+        self.step_ids.revise(&revision.moved_to, revision.steps.len());
+        self.file.title.clone_from(&revision.title);
+        self.file.summary.clone_from(&revision.summary);
+        self.file.steps.clone_from(&revision.steps);
         // What an earlier version's SQL has left in the database is still there.
-        self.limits_learner_sql |= revision.limits_learner_sql;
+        self.file.limits_learner_sql |= revision.limits_learner_sql;
 
-        self.at = position;
+        self.playback.at = position;
         if !keeps_progress {
             self.go_to(position);
-            self.text_screen = None;
-            self.showing_solution = false;
+            self.playback.text_screen = None;
+            self.playback.showing_solution = false;
         }
         let would_run_action = !keeps_progress && self.current_step().is_some_and(|step| !step.is_text());
         let is_outdated = has_failed || would_run_action || plays_differently(self.played_steps(), &played);
         if is_outdated || revision.needs_new_lab {
-            self.outdated = Some(Outdated {
+            self.playback.outdated = Some(Outdated {
                 played,
                 needs_new_lab: revision.needs_new_lab,
             });
         }
-        if let Some(since) = &mut self.autoplay_since {
+        if let Some(since) = &mut self.playback.autoplay_since {
             *since = now;
         }
     }
@@ -125,7 +130,7 @@ impl Script {
     /// The steps before the current one, and that one too if it is an action or a check that has begun.
     fn played_steps(&self) -> &[Step] {
         let has_begun = matches!(
-            self.progress,
+            self.playback.progress,
             StepProgress::Running { .. } | StepProgress::Watching { .. }
         );
         let is_running = has_begun && self.current_step().is_some_and(|step| !step.is_text());
@@ -153,10 +158,10 @@ impl Script {
         (candidates.rposition(Step::is_text).unwrap_or(0), false)
     }
 
-    /// Renumbers everything that refers to a step. The lesson will be at `position`.
-    fn move_records(&mut self, revision: &Revision, position: usize) {
+    /// Moves what depends on the order of the steps. The lesson will be at `position`.
+    fn move_positions(&mut self, revision: &Revision, position: usize) {
         let mut results = vec![None; position];
-        for (step, result) in take(&mut self.results).into_iter().enumerate() {
+        for (step, result) in take(&mut self.playback.results).into_iter().enumerate() {
             if let Some(slot) = revision.new_index_of(step).and_then(|at| results.get_mut(at)) {
                 *slot = Some(result);
             }
@@ -164,44 +169,32 @@ impl Script {
         for result in results {
             let of_new_step = StepResult {
                 ok: true,
-                after: self.results.last().map_or(0, |previous| previous.after),
+                after: self.playback.results.last().map_or(0, |previous| previous.after),
                 ..StepResult::default()
             };
-            self.results.push(result.unwrap_or(of_new_step));
+            self.playback.results.push(result.unwrap_or(of_new_step));
         }
 
-        let renumber = |step: &mut usize| revision.new_index_of(*step).map(|at| *step = at).is_some();
-        self.statements.retain_mut(|statement| renumber(&mut statement.step));
-        self.transcript.retain_mut(|entry| renumber(&mut entry.step));
-        self.text_moments.retain_mut(|moment| renumber(&mut moment.step));
-        self.text_screen.take_if(|screen| !renumber(&mut screen.step));
-        self.learner.attempt.take_if(|(step, _)| !renumber(step));
-        self.turn_ended_by_effect.take_if(|step| !renumber(step));
-        self.reread
-            .take_if(|step| !renumber(step) || *step >= position || !revision.steps[*step].is_text());
-        self.rebuilt_to = None;
-        self.furthest = revision.new_place_of(self.furthest);
-        for (step, _) in &mut self.chapter_starts {
+        let reread = self.playback.reread.and_then(|step| revision.new_index_of(step));
+        self.playback.reread = reread.filter(|step| *step < position && revision.steps[*step].is_text());
+        self.playback.rebuilt_to = None;
+        self.playback.furthest = revision.new_place_of(self.playback.furthest);
+        for (step, _) in &mut self.playback.chapter_starts {
             *step = revision.new_place_of(*step);
         }
+    }
 
-        let skipped = take(&mut self.skipped_texts).into_iter();
-        self.skipped_texts = skipped.filter_map(|step| revision.new_index_of(step)).collect();
-
-        // An answer is the number of a choice, so it means nothing once the choices have changed.
-        let old_steps = &self.steps;
-        let new_key = |step: usize| {
-            let at = revision.new_index_of(step)?;
-            (choices_of(&old_steps[step]) == choices_of(&revision.steps[at])).then_some(at)
-        };
-        let answers = take(&mut self.answers).into_iter();
-        self.answers = answers
-            .filter_map(|(step, choice)| Some((new_key(step)?, choice)))
-            .collect();
-        let records = take(&mut self.learner.steps).into_iter();
-        self.learner.steps = records
-            .filter_map(|(step, record)| Some((new_key(step)?, record)))
-            .collect();
+    /// An answer is the number of a choice, so it means nothing once the choices have changed.
+    fn forget_answers_to_changed_choices(&mut self, revision: &Revision) {
+        for (old_index, old) in self.file.steps.iter().enumerate() {
+            if let Some(new_index) = revision.new_index_of(old_index)
+                && choices_of(old) != choices_of(&revision.steps[new_index])
+                && let Some(id) = self.step_id(old_index)
+            {
+                self.playback.answers.remove(&id);
+                self.learner.steps.remove(&id);
+            }
+        }
     }
 }
 

@@ -6,7 +6,7 @@
 use replab_data::Stamp;
 use serde::{Deserialize, Serialize};
 
-use crate::script::{Script, Step, StepKind, StepProgress};
+use crate::script::{Script, Step, StepId, StepKind, StepProgress};
 
 /// How long a text waits if nobody is reading it. It is useful only if its screen will be shown later.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -22,7 +22,7 @@ pub enum ScreenWait {
 /// When a text was on the screen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TextMoment {
-    pub step: usize,
+    pub step: StepId,
     /// When it appeared.
     pub since: Stamp,
     /// The last time at which the cluster was as the text describes it.
@@ -34,7 +34,7 @@ pub struct TextMoment {
 /// The state of the latest text's screen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TextScreen {
-    pub(crate) step: usize,
+    pub(crate) step: StepId,
     /// When the text appeared.
     pub since: Stamp,
     /// Whether the cluster is as the text describes it now.
@@ -52,10 +52,10 @@ impl Script {
     /// The text at which the lesson is waiting, if it isn't running a step.
     pub(crate) fn waiting_text_index(&self) -> Option<usize> {
         let is_read = matches!(
-            self.progress,
+            self.playback.progress,
             StepProgress::Reading(_) | StepProgress::Asking(_) | StepProgress::Refreshing { .. }
         );
-        let is_work = self.is_interactive() && self.is_waiting_for_work() && !self.showing_solution;
+        let is_work = self.is_interactive() && self.is_waiting_for_work() && !self.playback.showing_solution;
         if is_read || is_work {
             self.latest_text_index()
         } else {
@@ -65,8 +65,9 @@ impl Script {
 
     /// The latest moment of this text.
     pub(crate) fn own_moment_of_text(&self, step: usize) -> Option<&TextMoment> {
-        let mut latest_first = self.text_moments.iter().rev();
-        latest_first.find(|moment| moment.step == step && !moment.is_outdated)
+        let id = self.step_id(step)?;
+        let mut latest_first = self.playback.text_moments.iter().rev();
+        latest_first.find(|moment| moment.step == id && !moment.is_outdated)
     }
 
     /// The same, but a text that was added to the file later gets that of a text right beside it.
@@ -79,7 +80,7 @@ impl Script {
 
     /// The text that a jump is heading for, if it may be shown already. A task or an answer must wait for its steps.
     pub fn text_of_jump(&self) -> Option<usize> {
-        let target = self.jump.as_ref()?.to;
+        let target = self.playback.jump.as_ref()?.to;
         let text = self.steps.iter().take(target + 1).rposition(Step::is_text)?;
         let was_seen = self.own_moment_of_text(text).is_some();
         (was_seen || matches!(self.steps[text].kind, StepKind::Say(_) | StepKind::Observe(_))).then_some(text)

@@ -22,11 +22,11 @@ pub struct SideEffect {
 impl Script {
     /// The first such problem that isn't a part of ordinary work, as a stopped server is.
     pub fn side_effect(&self, model: Model) -> Option<SideEffect> {
-        if !self.learner_acted || !(self.is_learners_turn() || self.has_open_task()) {
+        if !self.playback.learner_acted || !(self.is_learners_turn() || self.has_open_task()) {
             return None;
         }
 
-        let step_ms = model.shared.now.ms_since(self.progress.started_at()?);
+        let step_ms = model.shared.now.ms_since(self.playback.progress.started_at()?);
         let has_changed_history =
             |finding: &Finding| matches!(finding.symptom, Symptom::Diverged | Symptom::SecondPrimary);
         let is_side_effect = |finding: &Finding| {

@@ -7,12 +7,12 @@ use replab_data::action::Sql;
 use replab_data::{NodeName, OpId};
 use serde::{Deserialize, Serialize};
 
-use crate::script::{Script, Step, StepKind};
+use crate::script::{Script, Step, StepId, StepKind, TranscriptEntry};
 
 /// SQL that a step has run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LessonStatement {
-    pub step: usize,
+    pub step: StepId,
     /// The operation that has the answer.
     pub op: OpId,
     /// The statements, and where they ran.
@@ -25,15 +25,17 @@ impl Script {
         let Some(sql) = command.sql() else {
             return;
         };
-        let Some(&op) = ops.first() else {
+        let (Some(&op), Some(step)) = (ops.first(), self.current_step_id()) else {
             return;
         };
 
-        self.has_unwatched_sql = true;
-        let step = self.at;
-        self.statements
-            .retain(|statement| statement.step < step || (statement.step == step && statement.sql != *sql));
-        self.statements.push(LessonStatement {
+        self.playback.has_unwatched_sql = true;
+        let earlier_steps = ..self.playback.at;
+        self.playback.statements.retain(|statement| {
+            let is_earlier = self.step_ids.is_within(statement.step, earlier_steps);
+            is_earlier || (statement.step == step && statement.sql != *sql)
+        });
+        self.playback.statements.push(LessonStatement {
             step,
             op,
             sql: sql.clone(),
@@ -42,21 +44,20 @@ impl Script {
 
     /// The same for the learner's SQL in a turn, of which only the last attempt stays.
     pub(crate) fn record_learners_sql(&mut self, command: &Command, ops: &[OpId]) {
-        if command.sql().is_some() {
-            let step = self.at;
-            self.statements.retain(|statement| statement.step != step);
+        if command.sql().is_some()
+            && let Some(step) = self.current_step_id()
+        {
+            self.playback.statements.retain(|statement| statement.step != step);
             self.record_sql(command, ops);
         }
     }
 
     /// The statements that ran between the previous text and the one on the screen. A question shows none: they could
     /// answer it, so they come with the answer. A task shows none either: its preparation would give the cause away.
-    pub fn statements_before_shown_text(&self) -> &[LessonStatement] {
+    pub fn statements_before_shown_text(&self) -> impl Iterator<Item = &LessonStatement> {
         let steps = self.steps_behind_shown_text();
-        let position = |step| self.statements.partition_point(|statement| statement.step < step);
-        self.statements
-            .get(position(steps.start)..position(steps.end))
-            .unwrap_or_default()
+        let statements = self.playback.statements.iter();
+        statements.filter(move |statement| self.step_ids.is_within(statement.step, steps.clone()))
     }
 
     /// The log lines that the lesson has expected and found for the text on the screen, each with its node.
@@ -65,7 +66,7 @@ impl Script {
             let StepKind::Expect { condition, .. } = &self.steps[at].kind else {
                 return None;
             };
-            let line = self.results.get(at)?.log_line.as_deref()?;
+            let line = self.playback.results.get(at)?.log_line.as_deref()?;
             Some((condition.node()?, line))
         })
     }
@@ -74,7 +75,7 @@ impl Script {
     pub fn refusals_before_shown_text(&self) -> impl Iterator<Item = &str> {
         self.steps_behind_shown_text().filter_map(|at| {
             let step = &self.steps[at];
-            let result = self.results.get(at)?;
+            let result = self.playback.results.get(at)?;
             let is_shown_anyway = step.has_own_sql() || step.runs_shell();
             (result.ok && step.refused.is_some() && !is_shown_anyway).then_some(result.detail.as_str())
         })
@@ -93,9 +94,10 @@ impl Script {
             return false;
         };
 
-        let mut typed = self.shown_transcript().iter();
-        let has_output = typed.any(|entry| entry.step > previous && !entry.output.trim().is_empty())
-            || !self.statements_before_shown_text().is_empty()
+        let is_new = |entry: &&TranscriptEntry| self.step_ids.is_within(entry.step, previous + 1..);
+        let mut typed = self.shown_transcript().into_iter().filter(is_new);
+        let has_output = typed.any(|entry| !entry.output.trim().is_empty())
+            || self.statements_before_shown_text().next().is_some()
             || self.log_lines_before_shown_text().next().is_some()
             || self.refusals_before_shown_text().next().is_some();
         let has_turn = self.steps[previous..text].iter().any(|step| step.by_learner);

@@ -1,6 +1,7 @@
 //! What the current step lets the learner type in a shell, and what the lab's own typing has printed.
 
 use std::cmp::Reverse;
+use std::ops::Range;
 
 use replab_cluster::Model;
 use replab_cluster::command::{Command, ShellLine};
@@ -11,12 +12,12 @@ use replab_data::NodeName;
 use replab_data::log::logged_errors::Activity;
 use serde::{Deserialize, Serialize};
 
-use crate::script::{HighlightTarget, Script, Step, StepKind};
+use crate::script::{HighlightTarget, Script, Step, StepId, StepKind};
 
 /// A line of `sh` that a step has run, and the end of its output.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TranscriptEntry {
-    pub step: usize,
+    pub step: StepId,
     pub node: NodeName,
     pub script: String,
     pub output: String,
@@ -67,7 +68,7 @@ impl Script {
 
     /// Why a server that the learner has started in this step isn't running, by its log.
     pub fn describe_failed_start(&self, model: Model) -> Option<String> {
-        let since = self.progress.started_at()?;
+        let since = self.playback.progress.started_at()?;
         let nodes = self.shells_of_step(model);
         let not_responding = nodes
             .iter()
@@ -112,7 +113,7 @@ impl Script {
         let (hints, solution) = self.hints_and_solution(at);
         let hinted = hints
             .iter()
-            .take(self.hints)
+            .take(self.playback.hints)
             .next_back()
             .map_or_default(|hint| ShellLine::all_in(hint));
 
@@ -133,13 +134,17 @@ impl Script {
     /// meant to fail.
     pub fn record_output(&mut self, line: ShellLine, output: &str) {
         let is_shown = |step: &Step| step.by_learner || step.is_solution || step.refused.is_some();
-        if self.current_step().is_some_and(is_shown) || self.lines_in_text().contains(&line) {
+        if (self.current_step().is_some_and(is_shown) || self.lines_in_text().contains(&line))
+            && let Some(step) = self.current_step_id()
+        {
             let ShellLine { node, script } = line;
-            let step = self.at;
+            let earlier_steps = ..self.playback.at;
+            let is_earlier = |entry: &TranscriptEntry| self.step_ids.is_within(entry.step, earlier_steps);
             let is_repeated = |entry: &TranscriptEntry| entry.node == node && entry.script == script;
-            self.transcript
-                .retain(|entry| entry.step < step || (entry.step == step && !is_repeated(entry)));
-            self.transcript.push(TranscriptEntry {
+            self.playback
+                .transcript
+                .retain(|entry| is_earlier(entry) || (entry.step == step && !is_repeated(entry)));
+            self.playback.transcript.push(TranscriptEntry {
                 step,
                 node,
                 script,
@@ -150,62 +155,73 @@ impl Script {
 
     /// The transcript for the screen: what the lab has typed since the current text appeared, or else just before it.
     /// An answer keeps the transcript of its question, and other texts keep it for as long as nothing needs its place.
-    pub fn shown_transcript(&self) -> &[TranscriptEntry] {
+    pub fn shown_transcript(&self) -> Vec<&TranscriptEntry> {
         let Some(text) = self.displayed_text_index() else {
-            return &[];
+            return Vec::new();
         };
-        let position = |step: usize| self.transcript.partition_point(|entry| entry.step < step);
         let text_before = |step: usize| self.steps[..step].iter().rposition(Step::is_text).unwrap_or(0);
 
-        let end = position(if self.reread.is_some() { text } else { self.at + 1 });
-        let question = self.steps[text].revealed_question_index().unwrap_or(text);
-        let starts = [text, text_before(text), text_before(question.min(text))].map(position);
-        let start = starts.into_iter().find(|start| *start < end);
-        let entries = match start {
-            Some(start) => &self.transcript[start..end],
-            None => self.kept_transcript(&self.transcript[..end], text),
+        let end = if self.playback.reread.is_some() {
+            text
+        } else {
+            self.playback.at + 1
         };
+        let question = self.steps[text].revealed_question_index().unwrap_or(text);
+        let starts = [text, text_before(text), text_before(question.min(text))];
+        let mut candidates = starts.into_iter().map(|start| self.transcript_of_steps(start..end));
+        let entries = candidates
+            .find(|entries| !entries.is_empty())
+            .unwrap_or_else(|| self.kept_transcript(end, text));
 
         // A solution names the fault, which the question after it may ask for.
-        let is_solution = |entry: &TranscriptEntry| self.steps.get(entry.step).is_some_and(|step| step.is_solution);
+        let is_solution =
+            |entry: &&TranscriptEntry| self.step_index(entry.step).is_some_and(|at| self.steps[at].is_solution);
         let is_cause_open = self.is_awaiting_answer() || (self.drill.is_some() && self.disclosure().hides_faults);
         if is_cause_open && entries.iter().any(is_solution) {
-            &[]
+            Vec::new()
         } else {
             entries
         }
     }
 
-    /// What the last of the `earlier` steps has typed, if that stays for this text. Otherwise the layout would change
-    /// back and forth in a lesson that the lab types.
-    fn kept_transcript<'a>(&self, earlier: &'a [TranscriptEntry], text: usize) -> &'a [TranscriptEntry] {
-        let Some(last) = earlier.chunk_by(|a, b| a.step == b.step).next_back() else {
-            return &[];
+    pub fn transcript_of_steps(&self, steps: Range<usize>) -> Vec<&TranscriptEntry> {
+        let is_wanted = |entry: &&TranscriptEntry| self.step_ids.is_within(entry.step, steps.clone());
+        self.playback.transcript.iter().filter(is_wanted).collect()
+    }
+
+    /// What the last step before `end` has typed, if that stays for this text. Otherwise the layout would change back
+    /// and forth in a lesson that the lab types.
+    fn kept_transcript(&self, end: usize, text: usize) -> Vec<&TranscriptEntry> {
+        let earlier = self.transcript_of_steps(0..end);
+        let Some(last) = earlier.last().and_then(|entry| self.step_index(entry.step)) else {
+            return Vec::new();
         };
 
         let needs_place = |step: &Step| {
             let is_part = |target: &HighlightTarget| matches!(target, HighlightTarget::Part(_));
             step.is_solution || step.highlights.iter().any(is_part)
         };
-        let steps_since = self.steps.get(last[0].step..=text).unwrap_or_default();
+        let steps_since = self.steps.get(last..=text).unwrap_or_default();
         // A learner who has a shell may have typed something newer.
         if self.learner.shells > 0 || self.disclosure().hides_causes || steps_since.iter().any(needs_place) {
-            return &[];
+            return Vec::new();
         }
-        last
+        self.transcript_of_steps(last..last + 1)
     }
 
     /// The transcript that a web page puts below a text: that of the turn which the text announces, and whatever else
     /// the lab has typed just before it.
     pub fn transcript_of_text(&self, text_step: usize) -> impl Iterator<Item = &TranscriptEntry> {
         let text_of = move |entry: &TranscriptEntry| {
-            let before = self.steps.get(..entry.step)?.iter().rposition(Step::is_text);
+            let typed_at = self.step_index(entry.step)?;
+            let before = self.steps[..typed_at].iter().rposition(Step::is_text);
             match before.map(|at| &self.steps[at].kind) {
-                Some(StepKind::Say(_) | StepKind::Observe(_)) if self.steps.get(entry.step)?.by_learner => before,
-                _ => (entry.step..self.steps.len()).find(|at| self.steps[*at].is_text()),
+                Some(StepKind::Say(_) | StepKind::Observe(_)) if self.steps[typed_at].by_learner => before,
+                _ => (typed_at..self.steps.len()).find(|at| self.steps[*at].is_text()),
             }
         };
-        self.transcript
+        self.playback
+            .transcript
             .iter()
             .filter(move |entry| text_of(entry) == Some(text_step))
     }

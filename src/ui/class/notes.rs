@@ -97,7 +97,7 @@ impl Notes {
             note: (from..=at).rev().find_map(note),
             next,
             next_note,
-            began_us: script.started_at.map(|Stamp(us)| us),
+            began_us: script.playback.started_at.map(|Stamp(us)| us),
             ..Self::default()
         })
     }
@@ -163,15 +163,17 @@ fn describe_step(script: &Script, step_index: usize) -> Option<String> {
 }
 
 fn playback_state_label(script: &Script, now: Stamp) -> &'static str {
-    match script.progress {
+    match script.playback.progress {
         _ if script.offers_rebuild(now) => "waiting for Space, which rebuilds the cluster for this text",
         _ if script.fatal_step_index().is_some() => "stopped: it failed",
         _ if script.is_over() => "over",
-        _ if script.reread.is_some() => "showing an earlier text, with its screen",
+        _ if script.playback.reread.is_some() => "showing an earlier text, with its screen",
         _ if script.is_fast_forwarding() => "fast-forwarding",
         _ if script.suspending_command(now).is_some() => "paused while the learner experiments; Space resets the lab",
         StepProgress::AwaitingLearner(_) => "waiting for the learner to do it; Space lets the lab do it",
-        StepProgress::Reading(_) if script.autoplay_since.is_some() => "continues automatically after a reading pause",
+        StepProgress::Reading(_) if script.playback.autoplay_since.is_some() => {
+            "continues automatically after a reading pause"
+        }
         StepProgress::Reading(_) => "waiting for Space",
         StepProgress::Asking(_) => "waiting for an answer",
         _ if script.has_open_task() => "waiting until the goal is reached",

@@ -30,7 +30,7 @@ impl View {
         let now = model.shared.now;
         let is_off_course =
             script.offers_rebuild(now) || script.shown_mistake(now).is_some() || script.fatal_step_index().is_some();
-        if script.reread.is_some() || is_off_course {
+        if script.playback.reread.is_some() || is_off_course {
             return None;
         }
 
@@ -55,7 +55,7 @@ impl View {
 
         match step {
             PresenterStep::Explain => {
-                self.explained_step = Some(script.at);
+                self.explained_step = Some(script.playback.at);
                 None
             }
             PresenterStep::Pass => Some(Intent::Play(Playback::Pass)),
@@ -66,8 +66,13 @@ impl View {
     /// The previous text, while it stays on the screen so that the class can read an output, or the result of its vote,
     /// before the explanation.
     pub(crate) fn text_before_explanation<'a>(&self, script: &'a Script) -> Option<&'a Step> {
-        let is_new = script.displayed_text_index() == Some(script.at) && self.explained_step != Some(script.at);
-        if !is_new || self.past.is_some() || script.autoplay_since.is_some() || script.reread.is_some() {
+        let is_new = script.displayed_text_index() == Some(script.playback.at)
+            && self.explained_step != Some(script.playback.at);
+        if !is_new
+            || self.past.is_some()
+            || script.playback.autoplay_since.is_some()
+            || script.playback.reread.is_some()
+        {
             return None;
         }
 
@@ -77,7 +82,7 @@ impl View {
         if !has_result && !has_output {
             return None;
         }
-        script.steps[..script.at].iter().rfind(|step| step.is_text())
+        script.steps[..script.playback.at].iter().rfind(|step| step.is_text())
     }
 
     /// The key that PgDn or PgUp stands for in a lesson. They still scroll the journal, and a text that has more pages.

@@ -140,7 +140,7 @@ fn start_for_text(model: LabModel) -> Option<Stamp> {
     let mut highlighted = script.highlights().iter().filter_map(Panel::for_highlight);
     highlighted.find(|panel| matches!(panel, Panel::Lag | Panel::Latency | Panel::Throughput))?;
 
-    let appeared = script.progress.started_at()?;
+    let appeared = script.playback.progress.started_at()?;
     let first = model.group.history.whole_run_points().next()?.at;
     Some(Stamp(appeared.0.saturating_sub(WINDOWS_US[0])).max(first))
 }

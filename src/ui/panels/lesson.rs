@@ -107,7 +107,7 @@ impl LessonPage {
         }
 
         let height = usize::from(text.height);
-        let has_hint = script.hints > 0 && script.reread.is_none();
+        let has_hint = script.playback.hints > 0 && script.playback.reread.is_none();
         let first = match view.scroll.get(&Panel::Lesson) {
             Some(scrolled) => *scrolled,
             // A hint is below the text, so the end is shown.
@@ -183,7 +183,7 @@ fn narration_lines(script: &Script, model: LabModel, width: usize, view: &View) 
     }
 
     let now = model.shared.now;
-    if script.is_text_stale(now) && script.reread.is_none() && !script.offers_rebuild(now) {
+    if script.is_text_stale(now) && script.playback.reread.is_none() && !script.offers_rebuild(now) {
         for span in lines.iter_mut().flat_map(|line| &mut line.spans) {
             span.style = theme.dim.crossed_out();
         }
@@ -227,7 +227,7 @@ pub(crate) fn essential_height(area: Rect, model: LabModel, view: &View) -> u16 
     let page = LessonPage::of(area, script, model, view);
     let last_hint = script
         .current_step()
-        .and_then(|step| step.hints.get(script.hints.checked_sub(1)?));
+        .and_then(|step| step.hints.get(script.playback.hints.checked_sub(1)?));
     let text_height = match last_hint {
         Some(hint) if script.has_open_task() => {
             let lines = markdown::render(&text::as_hint(hint), usize::from(page.text.width), &view.theme);
@@ -274,8 +274,8 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: LabModel, view: &View)
     let Some(script) = model.script() else { return 0 };
     let corner = position_corner_note(script, theme);
     let available = usize::from(area.width).saturating_sub(corner.width() + 8);
-    let target = script.jump.as_ref().map(|jump| jump.to);
-    let shown_step = script.reread.or(target).unwrap_or(script.current_index());
+    let target = script.playback.jump.as_ref().map(|jump| jump.to);
+    let shown_step = script.playback.reread.or(target).unwrap_or(script.current_index());
     let chapter = script.chapter_of(shown_step).map(|(_, name)| name);
     let whole = chapter.map_or_else(|| script.title.clone(), |name| format!("{} · {name}", script.title));
 
@@ -339,11 +339,11 @@ pub(crate) fn render(buf: &mut Buffer, area: Rect, model: LabModel, view: &View)
 
 fn position_corner_note(script: &Script, theme: &Theme) -> Line<'static> {
     let (mut number, total) = script.page_number_and_total();
-    if let Some(jump) = &script.jump {
+    if let Some(jump) = &script.playback.jump {
         number = script.page_number_of_step(jump.to);
     }
     let step = span!(theme.dim; "text {number} of {total}");
-    let is_auto = script.autoplay_since.is_some() && !script.is_over();
+    let is_auto = script.playback.autoplay_since.is_some() && !script.is_over();
     if is_auto {
         line![
             span!(theme.key; "▶ auto ×{}", script.reading_speed_factor()),
@@ -359,10 +359,10 @@ fn position_corner_note(script: &Script, theme: &Theme) -> Line<'static> {
 }
 
 fn quiz_choice_lines(script: &Script, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let answered = script.displayed_text_index().and_then(|at| script.answers.get(&at));
+    let answered = script.displayed_text_index().and_then(|at| script.answer_to(at));
     let mut lines = Vec::new();
     for (digit, choice) in text::choices(script) {
-        let (sign, style) = if answered == Some(&(digit - 1)) {
+        let (sign, style) = if answered == Some(digit - 1) {
             ("▸", theme.strong)
         } else {
             (" ", Style::new())
@@ -382,7 +382,7 @@ fn metric_lines(script: &Script, model: LabModel, width: usize, view: &View) -> 
 
     let theme = &view.theme;
     let mut items = Vec::new();
-    if script.reread.is_none() {
+    if script.playback.reread.is_none() {
         items = repair_check::items(script, view);
         for (is_met, text) in goal::parts(script, model, view) {
             if is_met {
@@ -488,7 +488,7 @@ fn footer_lines(
 
     lines.extend(rebuild::file_error_lines(width, view));
     let offers_rebuild = script.offers_rebuild(model.shared.now);
-    let is_on_course = script.reread.is_none() && !offers_rebuild;
+    let is_on_course = script.playback.reread.is_none() && !offers_rebuild;
     if is_on_course {
         lines.extend(error_lines(script, area, theme));
     }
@@ -506,7 +506,7 @@ fn footer_lines(
         ));
     }
 
-    match (script.fatal_step_index(), script.reread) {
+    match (script.fatal_step_index(), script.playback.reread) {
         _ if offers_rebuild => lines.extend(rebuild::offer_lines(script, model, width, view)),
         (Some(_), None) => lines.extend(failed_step_lines(width, theme)),
         (None, None) if script.is_over() => {
@@ -547,7 +547,7 @@ fn error_lines(script: &Script, area: Rect, theme: &Theme) -> Vec<Line<'static>>
 
     let mut lines = Vec::new();
     let is_check = |step: &Step| !step.is_text() && (step.has_check() || matches!(step.kind, StepKind::Wait { .. }));
-    let mut ended = script.steps.iter().zip(&script.results);
+    let mut ended = script.steps.iter().zip(&script.playback.results);
     if let Some((step, result)) = ended.rfind(|(step, result)| !result.ok || is_check(step))
         && !result.ok
     {
@@ -561,7 +561,7 @@ fn error_lines(script: &Script, area: Rect, theme: &Theme) -> Vec<Line<'static>>
     }
 
     if !script.is_over()
-        && let Some(error) = &script.last_error
+        && let Some(error) = &script.playback.last_error
     {
         lines.extend(wrapped(error, ERROR_LINES_MAX));
     }
@@ -613,13 +613,13 @@ fn finished_lesson_lines(script: &Script, width: usize, view: &View) -> Vec<Line
     };
 
     // A presenter who has left the questions to the class has no score.
-    let has_learner = script.interactive && !(view.is_presenting(script) && script.answers.is_empty());
+    let has_learner = script.interactive && (script.has_answers() || !view.is_presenting(script));
     let mut parts = if has_learner {
         LearnerReport::from_script(script, Stamp(0)).summary_parts("you")
     } else {
         Vec::new()
     };
-    if (failed > 0 && !script.has_given_up) || parts.is_empty() {
+    if (failed > 0 && !script.playback.has_given_up) || parts.is_empty() {
         parts.insert(0, format!("{passed} of {} checks passed", passed + failed));
     }
 

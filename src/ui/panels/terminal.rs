@@ -99,7 +99,7 @@ impl Terminal {
 
     /// Whether its node is being rebuilt. After a jump's reset, a step that the jump repeats may have to add it.
     pub(crate) fn waits_for_rebuild(&self, lab: &Lab) -> bool {
-        let is_jumping = lab.script().is_some_and(|script| script.jump.is_some());
+        let is_jumping = lab.script().is_some_and(|script| script.playback.jump.is_some());
         lab.shared.is_resetting() || (is_jumping && lab.group_index_of_node(&self.node).is_none())
     }
 }

@@ -17,8 +17,8 @@ use crate::widgets::rows::{Importance, Mark, Shortfall, fit};
 /// So many lines at the end of the last command's output are essential, unless the text is about another panel.
 const RESULT_LINES: usize = 4;
 
-pub(crate) fn entries(model: LabModel<'_>) -> &[TranscriptEntry] {
-    model.script().map_or(&[], Script::shown_transcript)
+pub(crate) fn entries(model: LabModel<'_>) -> Vec<&TranscriptEntry> {
+    model.script().map_or_default(Script::shown_transcript)
 }
 
 /// The rows that its essential lines need at this width, and those that all its lines need. Both include the title.

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use replab_lesson::script::{Script, Step, StepKind};
+use replab_lesson::script::{ScriptFile, Step, StepKind};
 use replab_scenario::course::BUILT_IN;
 
 use super::MenuEntry;
@@ -46,7 +46,7 @@ impl SearchText {
     /// A match must not give away a cause or an answer. An exercise or a student's copy therefore contributes only the
     /// texts up to its first question or task, and none of the commands that prepare the fault. A built-in core lesson
     /// teaches its subject even if it has a task, so only its hints and solutions are left out.
-    pub fn of(script: &Script) -> Self {
+    pub fn of(script: &ScriptFile) -> Self {
         let is_task = |step: &Step| matches!(step.kind, StepKind::Task(_));
         let is_exercise = script.steps.iter().any(is_task) && !BUILT_IN.is_core_lesson(&script.name);
         let has_secrets = script.is_student_copy || is_exercise;

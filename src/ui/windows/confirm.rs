@@ -332,7 +332,7 @@ fn has_verb_of_solution(model: LabModel, command: &Command) -> bool {
     let Some(script) = model.script().filter(|script| script.has_open_task()) else {
         return false;
     };
-    let solution = script.steps[..script.at]
+    let solution = script.steps[..script.playback.at]
         .iter()
         .rev()
         .take_while(|step| step.is_solution);
@@ -344,7 +344,7 @@ fn has_verb_of_solution(model: LabModel, command: &Command) -> bool {
 /// Whether the feedback on the screen names the command's key.
 fn is_suggested(model: LabModel, command: &Command, view: &View) -> bool {
     let script = model.script();
-    let Some(feedback) = script.and_then(|script| script.goal.feedback.as_ref()) else {
+    let Some(feedback) = script.and_then(|script| script.playback.goal.feedback.as_ref()) else {
         return false;
     };
     binding_for_command(command, model, view).is_some_and(|row| feedback.contains(&format!("`{}`", row.keys[0])))

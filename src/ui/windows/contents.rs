@@ -32,10 +32,10 @@ enum StepState {
 
 impl StepState {
     fn of(script: &Script, step_index: usize) -> Self {
-        match script.results.get(step_index) {
+        match script.playback.results.get(step_index) {
             Some(result) if result.ok => Self::Done,
             Some(_) => Self::Failed,
-            None if step_index == script.at => Self::Current,
+            None if step_index == script.playback.at => Self::Current,
             None => Self::Coming,
         }
     }
@@ -129,15 +129,15 @@ impl Window for ContentsWindow {
 
 fn playback_to_step(script: &Script, step_index: usize) -> Option<Playback> {
     match step_index {
-        _ if step_index == script.at => None,
+        _ if step_index == script.playback.at => None,
         0 => Some(Playback::Restart),
         _ => Some(Playback::Step(step_index)),
     }
 }
 
 fn progress_summary(script: &Script, width: usize, theme: &Theme) -> Line<'static> {
-    let failed = script.results.iter().filter(|r| !r.ok).count();
-    let done = script.results.len() - failed;
+    let failed = script.playback.results.iter().filter(|r| !r.ok).count();
+    let done = script.playback.results.len() - failed;
     let mut spans = vec![Span::raw(format!("{done} of {} done", script.steps.len()))];
     if failed > 0 {
         spans.push(span!(theme.bad; ", {failed} failed"));
@@ -151,7 +151,7 @@ fn progress_summary(script: &Script, width: usize, theme: &Theme) -> Line<'stati
         )));
     }
 
-    if script.autoplay_since.is_some() && width >= 60 {
+    if script.playback.autoplay_since.is_some() && width >= 60 {
         spans.push(span!(theme.key; "   ▶ autoplay ×{}", script.reading_speed_factor()));
     }
 
@@ -199,7 +199,11 @@ fn draw_step(buf: &mut Buffer, area: Rect, at: usize, step: &Step, selected: boo
 /// What a step is, and as much of its text as may be known by now.
 fn step_kind_and_text(script: &Script, step_index: usize, step: &Step, state: StepState) -> (&'static str, String) {
     let is_open = matches!(state, StepState::Coming | StepState::Current);
-    let detail = script.results.get(step_index).map_or("", |r| r.detail.as_str());
+    let detail = script
+        .playback
+        .results
+        .get(step_index)
+        .map_or("", |r| r.detail.as_str());
     let text = match &step.kind {
         StepKind::Reveal(question_index) if is_open => {
             format!("to text {}", script.page_number_of_step(*question_index))

@@ -63,7 +63,7 @@ fn present_with_detours(lesson: &str) {
         return;
     };
     let scenario = replab_scenario::load(lesson).unwrap();
-    let (_, texts) = scenario.script.page_number_and_total();
+    let texts = scenario.script.text_count();
     let seed: u64 = std::env::var("REPLAB_DETOUR_SEED").map_or(1, |seed| seed.parse().unwrap());
     let mut rng = SeededRng::new(seed, texts as u32);
     let mut pick = |count: usize| rng.below(count as u64) as usize;
@@ -114,7 +114,7 @@ fn present_with_detours(lesson: &str) {
     let script = end.script().cloned().unwrap();
     assert_eq!((index.warning(), detours), (None, vec![]));
     assert_eq!(
-        (script.results.len(), script.passed_and_failed_counts().1),
+        (script.playback.results.len(), script.passed_and_failed_counts().1),
         (script.steps.len(), 0)
     );
 }

@@ -61,11 +61,7 @@ fn present(terminal: &mut Terminal, lessons: &[String], mut inspect: impl FnMut(
 
         let script = replab_scenario::load(lesson).unwrap().script;
         texts.dedup();
-        assert_eq!(
-            texts,
-            (1..=script.page_number_and_total().1).collect::<Vec<_>>(),
-            "{lesson}"
-        );
+        assert_eq!(texts, (1..=script.text_count()).collect::<Vec<_>>(), "{lesson}");
         let questions = script.steps.iter().filter(|step| step.kind_name() == "ask");
         assert_eq!(votes, questions.count(), "{lesson}");
     }

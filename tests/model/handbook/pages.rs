@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use replab_lesson::script::{LessonQuery, QuizQuestion, Script, Step, StepKind};
+use replab_lesson::script::{LessonQuery, QuizQuestion, ScriptFile, Step, StepKind};
 use replab_scenario::Scenario;
 use replab_scenario::course::{BUILT_IN, CourseLesson};
 use replab_scenario::recipes::{Recipe, SHIPPED_RECIPES};
@@ -81,7 +81,7 @@ pub fn summary_with_lessons(summary: &str, lessons: &[Scenario]) -> String {
 
     let mut text = format!("{before}{COURSE_LINK}");
     for lesson in lessons {
-        let Script { name, title, .. } = &lesson.script;
+        let ScriptFile { name, title, .. } = &lesson.script;
         let _ = writeln!(text, "  - [{} {title}](learning/course/{name}.md)", &name[..2]);
     }
     text.extend(after.split_inclusive('\n').skip_while(|line| line.starts_with("  - ")));
@@ -95,7 +95,7 @@ pub fn contents(lessons: &[Scenario]) -> String {
         let minutes: u32 = stage.lessons.iter().filter_map(|at| lessons[*at].minutes).sum();
         let _ = writeln!(text, "\n### {}\n\nThese lessons take {minutes} minutes.\n", stage.title);
         for (n, at) in (1..).zip(&stage.lessons) {
-            let Script { name, title, .. } = &lessons[*at].script;
+            let ScriptFile { name, title, .. } = &lessons[*at].script;
             let _ = writeln!(text, "{n}. [{} {title}]({name}.md)", &name[..2]);
         }
     }
@@ -107,7 +107,7 @@ pub fn contents(lessons: &[Scenario]) -> String {
             position(&part[0]).part
         );
         for lesson in part {
-            let Script {
+            let ScriptFile {
                 name, title, summary, ..
             } = &lesson.script;
             let minutes = lesson.minutes.map_or(String::new(), |n| n.to_string());
@@ -212,7 +212,7 @@ pub fn page(lesson: &Scenario) -> String {
     text
 }
 
-fn step_text(script: &Script, step: &Step) -> String {
+fn step_text(script: &ScriptFile, step: &Step) -> String {
     let codes = step
         .commands()
         .iter()

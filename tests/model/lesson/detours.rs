@@ -34,7 +34,7 @@ fn the_text_stays_and_the_button_puts_the_cluster_back() {
         (Class::new(TURN), false),
     ];
     for (mut player, leaves_lesson) in players {
-        let step = player.lab.script().at;
+        let step = player.lab.script().playback.at;
         if leaves_lesson {
             player.lab.key(Playback::Leave);
         }
@@ -46,12 +46,15 @@ fn the_text_stays_and_the_button_puts_the_cluster_back() {
             screen.contains("Opening") && screen.contains(PUTS_CLUSTER_BACK),
             "{screen}"
         );
-        assert_eq!(player.lab.script().last_error, None);
+        assert_eq!(player.lab.script().playback.last_error, None);
 
         player.press(Key::PageDown);
         assert!(player.screen().contains("Opening"));
         player.lab.complete_reset();
-        assert_eq!((player.lab.script().at, player.lab.offers_rebuild()), (step, false));
+        assert_eq!(
+            (player.lab.script().playback.at, player.lab.offers_rebuild()),
+            (step, false)
+        );
     }
 }
 
@@ -70,7 +73,7 @@ fn the_offer_can_be_declined() {
     class.lab.set_by_command("kill s1", NodeState::Exited(None));
     class.press(Key::Char('I'));
     class.press(Key::PageDown);
-    assert_eq!((class.lab.script().at, class.lab.actions.len()), (2, 0));
+    assert_eq!((class.lab.script().playback.at, class.lab.actions.len()), (2, 0));
 }
 
 #[test]
@@ -118,13 +121,16 @@ fn only_sql_that_may_have_changed_data_is_a_detour() {
 fn a_learners_turn_and_homework_keep_their_feedback() {
     let mut turn = Lab::live(TURN, true);
     turn.asked("rate 5");
-    assert!(turn.script().last_error.is_some() && !turn.offers_rebuild());
+    assert!(turn.script().playback.last_error.is_some() && !turn.offers_rebuild());
 
     let mut homework = Class::self_study(TALK);
-    homework.lab.model.edit_lesson(|script| script.is_student_copy = true);
+    homework
+        .lab
+        .model
+        .edit_lesson(|script| script.file.is_student_copy = true);
     homework.lab.asked("pause");
     homework.press(Key::PageDown);
-    assert_eq!((homework.lab.script().at, homework.lab.actions.len()), (2, 0));
+    assert_eq!((homework.lab.script().playback.at, homework.lab.actions.len()), (2, 0));
 }
 
 #[test]
@@ -133,7 +139,7 @@ fn autoplay_waits_during_a_detour() {
     lab.key(Playback::Auto);
     lab.asked("pause");
     lab.wait(60_000);
-    assert_eq!(lab.script().at, 0);
+    assert_eq!(lab.script().playback.at, 0);
 }
 
 /// The lab can't see a change that was made from outside.

@@ -41,7 +41,7 @@ impl Lab {
             self.msg(Msg::Queried(run, answer.map(str::to_owned).map_err(str::to_owned)));
         }
         self.wait_ms(1);
-        self.script().goal.feedback.clone().unwrap_or_default()
+        self.script().playback.goal.feedback.clone().unwrap_or_default()
     }
 }
 
@@ -49,7 +49,7 @@ impl Lab {
 fn the_first_entry_with_a_sentence_is_shown() {
     let mut lab = Lab::live(TASK, true);
     lab.wait_ms(1);
-    let before_answer = lab.script().goal.feedback.as_deref();
+    let before_answer = lab.script().playback.goal.feedback.as_deref();
     assert!(before_answer.is_some_and(|sentence| sentence != "s1 still runs"));
 
     assert_eq!(lab.feedback_after(Ok("the server says so")), "the server says so");

@@ -56,7 +56,7 @@ impl Lab {
     /// The step has failed, and nothing happens until the learner accepts the rebuild.
     fn accept_rebuild(&mut self) {
         self.wait(60_000);
-        let mistake = self.script().mistake.as_ref().map(|mistake| &mistake.kind);
+        let mistake = self.script().playback.mistake.as_ref().map(|mistake| &mistake.kind);
         assert!(matches!(mistake, Some(MistakeKind::StepFailed(_))), "{mistake:?}");
         assert_eq!(self.actions, []);
 
@@ -159,7 +159,7 @@ fn reading_from_before_a_promotion_loses_its_tick() {
     };
     read(&mut lab, 0);
     assert_eq!(
-        (lab.script().met[0], lab.goal_text().as_str()),
+        (lab.script().playback.met[0], lab.goal_text().as_str()),
         (true, "acknowledged writes that are lost: 0")
     );
     let promotion = Timeline {
@@ -169,14 +169,14 @@ fn reading_from_before_a_promotion_loses_its_tick() {
     };
     lab.model.groups[0].timelines.push(promotion);
     lab.frozen("s1");
-    assert!(lab.script().has_open_task() && !lab.script().met[0]);
+    assert!(lab.script().has_open_task() && !lab.script().playback.met[0]);
     assert_eq!(
         lab.goal_text(),
         "acknowledged writes that are lost: run verify; goal: 0"
     );
     read(&mut lab, 80);
     assert_eq!(lab.goal_text(), "acknowledged writes that are lost: 80; goal: 0");
-    assert!(lab.script().goal.dead_end.is_some());
+    assert!(lab.script().playback.goal.dead_end.is_some());
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn task_fails_when_the_learner_does_what_it_forbids() {
     );
     lab.frozen("s1");
     let failed = lab.script().fatal_step_index().expect("the task has failed");
-    let text = lab.script().results[failed].describe(&lab.script().steps[failed]);
+    let text = lab.script().playback.results[failed].describe(&lab.script().steps[failed]);
     assert_eq!(
         text,
         "the goal was not reached: s1 is frozen, and the task forbids that"
@@ -295,7 +295,7 @@ fn lab_offers_one_rebuild_if_its_attempt_fails_after_the_learner_has_interfered(
     };
     let mut lab = interfered();
     lab.answer(SqlResult::default());
-    assert!(lab.is_done() && lab.script().skipped_texts.is_empty() && lab.script().passed_and_failed_counts().1 == 0);
+    assert!(lab.is_done() && !lab.script().has_skipped_texts() && lab.script().passed_and_failed_counts().1 == 0);
     let mut lab = interfered();
     lab.refuse_sql();
     lab.wait_ms(50);
@@ -352,7 +352,7 @@ fn learners_sql_has_no_more_rights_than_an_untrusted_lesson_with_sql() {
         let mut lab = Lab::live(steps, true);
         let loaded = replab_scenario::load_with(file.path().to_str().unwrap(), Edition::default(), consent).unwrap();
         lab.model
-            .edit_lesson(|script| script.limits_learner_sql = loaded.script.limits_learner_sql);
+            .edit_lesson(|script| script.file.limits_learner_sql = loaded.script.limits_learner_sql);
         lab.asked("sql p SELECT 1");
         matches!(
             lab.answer(SqlResult::default()),

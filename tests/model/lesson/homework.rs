@@ -121,7 +121,7 @@ fn leaving_homework_does_not_lift_a_tasks_restriction() {
         name: "A".into(),
         fingerprint: String::new(),
     };
-    lab.model.edit_lesson(|script| script.hand_in = Some(hand_in));
+    lab.model.edit_lesson(|script| script.file.hand_in = Some(hand_in));
     lab.keys(&[Playback::Answer(1), Playback::Next, Playback::Leave]);
     lab.msg(super::Msg::Command(
         "freeze s1".parse().unwrap(),

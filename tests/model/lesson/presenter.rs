@@ -31,7 +31,7 @@ impl Class {
         let lessons = [("one".to_owned(), 5), ("two".to_owned(), 5)];
         let class = Schedule::for_lessons(&lessons, None).into_iter().next();
         let mut lab = Lab::live(steps, true);
-        lab.model.edit_lesson(|script| script.has_presenter = true);
+        lab.model.edit_lesson(|script| script.file.has_presenter = true);
         Self {
             lab,
             view: View { class, ..view() },
@@ -78,7 +78,7 @@ fn one_button_leads_through_the_vote_the_output_and_the_answer_to_the_next_lesso
         assert!(answer.contains("815") && answer.contains("Explanation"), "{answer}");
 
         class.press(button);
-        assert!(class.lab.script().is_over() && class.lab.script().answers.is_empty());
+        assert!(class.lab.script().is_over() && !class.lab.script().has_answers());
         assert_eq!(class.press(button), [Intent::Quit(QuitMode::Next("two".to_owned()))]);
     }
 }
@@ -94,7 +94,7 @@ fn a_question_that_has_not_been_drawn_is_not_passed() {
 fn the_button_lets_the_lab_solve_a_task() {
     let mut class = Class::new(TASK);
     class.press(Key::Char(' '));
-    assert!(class.lab.script().showing_solution);
+    assert!(class.lab.script().playback.showing_solution);
     assert_eq!(class.lab.actions.len(), 1);
 }
 
@@ -121,18 +121,21 @@ fn self_study_and_homework_need_their_answers_and_solutions() {
     for steps in [QUESTION, TASK] {
         let mut self_study = Class::self_study(steps);
         let mut homework = Class::self_study(steps);
-        homework.lab.model.edit_lesson(|script| script.is_student_copy = true);
+        homework
+            .lab
+            .model
+            .edit_lesson(|script| script.file.is_student_copy = true);
 
         for learner in [&mut self_study, &mut homework] {
             learner.press(Key::PageDown);
-            assert_eq!(learner.lab.script().at, if steps == QUESTION { 1 } else { 2 });
+            assert_eq!(learner.lab.script().playback.at, if steps == QUESTION { 1 } else { 2 });
             for key in [Key::PageDown, Key::Char(' '), Key::Char('.'), Key::Enter, Key::Esc] {
                 assert_eq!(learner.press(key), []);
             }
         }
-        let at = homework.lab.script().at;
+        let at = homework.lab.script().playback.at;
         homework.lab.key(Playback::Pass);
-        assert_eq!(homework.lab.script().at, at);
+        assert_eq!(homework.lab.script().playback.at, at);
     }
 }
 

@@ -17,7 +17,7 @@ fn sql_expected_to_be_rejected_fails_if_it_runs() {
     let steps = "[[step]]\nsql = \"SELECT 1\"\non = \"p\"\nrefused = \"read-only\"\n[[step]]\npause = \"1s\"\n";
     let mut lab = Lab::live(steps, false);
     lab.answer(rows(&["1"]));
-    let result = &lab.script().results[0];
+    let result = &lab.script().playback.results[0];
     assert!(
         !result.ok && result.detail.contains("nothing was refused"),
         "{result:?}"
@@ -25,12 +25,16 @@ fn sql_expected_to_be_rejected_fails_if_it_runs() {
     assert!(lab.script().is_over());
     let steps = steps.replace("on = \"p\"", "on = \"p\"\nsession = \"a\"\nbackground = true");
     let lab = Lab::live(&steps, false);
-    assert!(lab.script().is_over() && !lab.script().results[0].ok);
+    assert!(lab.script().is_over() && !lab.script().playback.results[0].ok);
     let steps = steps
         .replace("on = \"p\"", "on = \"s9\"")
         .replace("read-only", "no node s9");
     let lab = Lab::live(&steps, false);
-    assert!(lab.script().results[0].ok, "{:?}", lab.script().results);
+    assert!(
+        lab.script().playback.results[0].ok,
+        "{:?}",
+        lab.script().playback.results
+    );
 }
 
 /// A command that PostgreSQL refuses has failed, unless a later step asks for its error.
@@ -51,7 +55,7 @@ fn a_do_fails_with_its_sql() {
     ] {
         let mut lab = Lab::live(&format!("{action}{then}"), false);
         lab.answer(bad.clone());
-        let result = &lab.script().results[0];
+        let result = &lab.script().playback.results[0];
         assert_eq!(result.ok, ok, "{then}: {result:?}");
         assert!(
             ok || (lab.script().is_over() && result.detail.contains("42P01")),
@@ -61,7 +65,7 @@ fn a_do_fails_with_its_sql() {
 
     let mut lab = Lab::live(&action.replace("(1)\"", "(1)\"\nmay_fail = true"), false);
     lab.answer(bad);
-    assert!(lab.script().results[0].ok);
+    assert!(lab.script().playback.results[0].ok);
 }
 
 #[test]
@@ -179,7 +183,7 @@ fn sql_mismatch_fails_with_the_actual_result() {
             false,
         );
         lab.answer(got);
-        let result = &lab.script().results[0];
+        let result = &lab.script().playback.results[0];
         assert!(result.ok == ok && result.detail.contains(part), "{wish}: {result:?}");
         assert_eq!(
             lab.script().is_over(),
@@ -206,7 +210,7 @@ session = "a"
 #[test]
 fn a_session_runs_in_the_background_and_is_kept() {
     let mut lab = Lab::live(SESSION, false);
-    assert_eq!(lab.script().at, 1, "the lesson continues while it runs");
+    assert_eq!(lab.script().playback.at, 1, "the lesson continues while it runs");
     assert_eq!(lab.model.shared.sessions[&name("a")].state_label(), "running");
     lab.msg(Msg::Command("sql p:a SELECT 1".parse().unwrap(), CommandOrigin::User));
     let refused = lab.model.last_kind() == refusal_of("sql p:a SELECT 1");
@@ -368,9 +372,9 @@ fn commands_can_start_together() {
         ]
     );
     lab.done(OpId(2), Ok(OpOutput::Plain));
-    assert_eq!(lab.script().at, 0);
+    assert_eq!(lab.script().playback.at, 0);
     lab.done(OpId(1), Ok(OpOutput::Plain));
-    assert_eq!(lab.script().at, 1);
+    assert_eq!(lab.script().playback.at, 1);
 }
 
 #[test]
@@ -384,9 +388,9 @@ fn sql_that_may_fail_does_not_end_the_lesson() {
         ..SqlResult::default()
     });
     assert!(
-        lab.script().is_over() && lab.script().results.iter().all(|result| result.ok),
+        lab.script().is_over() && lab.script().playback.results.iter().all(|result| result.ok),
         "{:?}",
         lab.details()
     );
-    assert_eq!(lab.script().results.len(), 2);
+    assert_eq!(lab.script().playback.results.len(), 2);
 }

@@ -73,7 +73,11 @@ fn a_failed_test_is_repeated_only_after_a_command_and_costs_no_points() {
 
         lab.msg(command.clone());
         finish_experiment(&mut lab, Err(FailureKind::NodeBroken));
-        assert_eq!(lab.script().costs.failed_tests, 1, "the same failure counts once");
+        assert_eq!(
+            lab.script().playback.costs.failed_tests,
+            1,
+            "the same failure counts once"
+        );
 
         lab.msg(command);
         pass(&mut lab, 5);
@@ -122,7 +126,7 @@ fn typing_only_delays_a_headless_test() {
     let mut lab = Lab::of_file(LESSON, false);
     pass(&mut lab, 1);
     lab.msg(Msg::ShellTyping);
-    assert!(lab.script().goal.test.last_command_at.is_some());
+    assert!(lab.script().playback.goal.test.last_command_at.is_some());
 
     pass(&mut lab, 4);
     assert!(!lab.script().has_open_task());
@@ -132,11 +136,11 @@ fn typing_only_delays_a_headless_test() {
 fn recovered_rows_do_not_count_as_lost() {
     let mut lab = Lab::of_file(LESSON, true);
     finish_experiment(&mut lab, Err(FailureKind::DataLost(3)));
-    assert_eq!(lab.script().costs.lost_writes, 3);
+    assert_eq!(lab.script().playback.costs.lost_writes, 3);
 
     lab.msg(Msg::Play(Playback::Test));
     pass(&mut lab, 5);
-    assert_eq!(lab.script().costs.lost_writes, 0);
+    assert_eq!(lab.script().playback.costs.lost_writes, 0);
 }
 
 fn with_own_experiment(fault: &str, expect: &str) -> String {
@@ -160,7 +164,10 @@ fn a_lessons_own_experiment_undoes_its_fault_whatever_the_result() {
         for _ in 0..10 {
             lab.wait(5_000);
         }
-        assert_eq!(lab.script().goal.test.failure.as_ref().map(|found| found.kind), failure);
+        assert_eq!(
+            lab.script().playback.goal.test.failure.as_ref().map(|found| found.kind),
+            failure
+        );
         assert_eq!(points(&lab), u32::from(failure.is_none()));
         assert_eq!(lab.model.first_group().writer.level().word(), "remote_write");
     }
@@ -188,7 +195,7 @@ fn the_goal_must_hold_again_after_the_experiments() {
     pass(&mut lab, 1);
     assert_no_experiment(&mut lab);
     assert_eq!(
-        lab.script().goal.test.failure.as_ref().unwrap().kind,
+        lab.script().playback.goal.test.failure.as_ref().unwrap().kind,
         FailureKind::GoalLost
     );
     assert_eq!(points(&lab), 0);
@@ -210,7 +217,7 @@ fn a_result_from_before_a_restart_of_the_lesson_does_not_count() {
     lab.complete_reset();
     lab.wait(1_000);
     lab.msg(Msg::Tested(late, Ok(())));
-    assert_eq!(lab.script().goal.test.passed, Some(0));
+    assert_eq!(lab.script().playback.goal.test.passed, Some(0));
 }
 
 #[test]
@@ -250,6 +257,6 @@ fn what_is_forbidden_stays_so_during_the_test() {
     pass(&mut lab, 4);
     lab.frozen("p");
     pass(&mut lab, 1);
-    assert!(lab.script().mistake.is_some());
+    assert!(lab.script().playback.mistake.is_some());
     assert_eq!(points(&lab), 0);
 }

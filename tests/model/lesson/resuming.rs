@@ -61,7 +61,7 @@ fn a_replaced_question_gets_no_earlier_result() {
 fn a_bookmark_fits_only_its_student() {
     let played_by = |hand_in: Option<(&str, &str)>| {
         let mut script = Lab::live(QUESTION, true).script().clone();
-        script.hand_in = hand_in.map(|(name, fingerprint)| HandIn {
+        script.file.hand_in = hand_in.map(|(name, fingerprint)| HandIn {
             name: name.to_owned(),
             fingerprint: fingerprint.to_owned(),
         });
@@ -82,8 +82,11 @@ fn a_solved_task_keeps_its_points_when_the_lab_repeats_it() {
     lab.complete_reset();
     lab.wait(100);
     lab.frozen("s1");
-    assert_eq!(lab.script().chapter_of(lab.script().at), Some((3, "End")));
-    assert_eq!((lab.learner().points, lab.script().skipped_texts.len()), (5, 0));
+    assert_eq!(lab.script().chapter_of(lab.script().playback.at), Some((3, "End")));
+    assert_eq!(
+        (lab.learner().points, lab.script().playback.skipped_texts.len()),
+        (5, 0)
+    );
     assert_eq!(lab.script().bookmark("second").first_lab, "first");
 }
 
@@ -117,7 +120,9 @@ fn a_place_in_a_released_lesson_is_found_in_todays() {
         let old = replab_scenario::parse(&lesson.name, &lesson.text).unwrap().script;
         let today = replab_scenario::load(&lesson.name).unwrap().script;
         for (at, chapter) in old.chapters().skip(1) {
-            let bookmark = Script { at, ..old.clone() }.bookmark("lab");
+            let mut played = Script::from(old.clone());
+            played.playback.at = at;
+            let bookmark = played.bookmark("lab");
             assert_ne!(today.step_of_bookmark(&bookmark), 0, "{}: {chapter}", lesson.name);
         }
     }

@@ -42,7 +42,10 @@ impl Lab {
 
     fn text_and_is_outdated(&self) -> (&str, bool) {
         let script = self.script();
-        (&script.displayed_text_step().unwrap().name, script.outdated.is_some())
+        (
+            &script.displayed_text_step().unwrap().name,
+            script.playback.outdated.is_some(),
+        )
     }
 }
 
@@ -138,14 +141,17 @@ fn a_published_recording_has_no_drafts() {
     let (index, replayed) = RecordingIndex::load(&published).unwrap();
     let script = replayed.script().cloned().unwrap();
     assert_eq!(index.warning(), None);
-    assert_eq!((&script.steps, script.at), (&lab.script().steps, lab.script().at));
+    assert_eq!(
+        (&script.steps, script.playback.at),
+        (&lab.script().steps, lab.script().playback.at)
+    );
 }
 
 #[test]
 fn homework_ignores_a_revision() {
     let mut lab = Lab::after_presses(&ORIGINAL, 0);
     lab.model.edit_lesson(|script| {
-        script.hand_in = Some(HandIn {
+        script.file.hand_in = Some(HandIn {
             name: "Ada".into(),
             fingerprint: String::new(),
         });
@@ -185,7 +191,7 @@ proptest! {
         lab.save(&new);
         lab.wait(3_000);
         prop_assert_eq!(commands(&lab), before);
-        prop_assert_eq!(lab.script().results.len(), lab.script().at);
+        prop_assert_eq!(lab.script().playback.results.len(), lab.script().playback.at);
         crate::screens::picture(&lab.model, &crate::screens::view(), (80, 24));
     }
 }

@@ -5,7 +5,7 @@ use replab_data::Stamp;
 use replab_data::nodes::sample::NodeState;
 use replab_data::outcome::OpOutput;
 use replab_lab::update;
-use replab_lesson::script::{ScreenWait, Script};
+use replab_lesson::script::{ScreenWait, ScriptFile};
 use replab_ui::input::keys::{Intent, Key};
 
 use super::presenter::Class;
@@ -87,7 +87,7 @@ fn watch_request(lab: &mut Lab) -> Stamp {
 
 fn watching(steps: &str) -> Lab {
     let text = format!("title = 'T'\nsummary = 'S'\nstep = [{{ do = 'watch TABLE t' }}, {steps}]");
-    let script = Script {
+    let script = ScriptFile {
         screen_wait: ScreenWait::UpToDate,
         ..replab_scenario::parse("test", &text).unwrap().script
     };
@@ -103,13 +103,14 @@ fn a_text_that_nobody_reads_waits_for_the_watched_query() {
     lab.wait(1_000);
     let asked_at = lab
         .script()
+        .playback
         .text_screen
         .unwrap()
         .watch_asked_at
         .unwrap_or_else(|| watch_request(&mut lab));
     lab.msg(Msg::WatchRead(Stamp(asked_at.0 - 1), vec![name("p"), name("s1")]));
     lab.wait_ms(50);
-    assert_eq!(lab.script().at, 1, "that was the answer to another request");
+    assert_eq!(lab.script().playback.at, 1, "that was the answer to another request");
 
     lab.msg(Msg::WatchRead(asked_at, vec![name("p"), name("s1")]));
     lab.wait_ms(50);
@@ -122,6 +123,9 @@ fn a_server_is_only_killed_after_its_new_rows_have_been_read() {
     lab.answer(SqlResult::default());
     assert_eq!(lab.actions.len(), 0);
 
-    lab.msg(Msg::WatchRead(lab.script().last_rows_asked_at.unwrap(), Vec::new()));
+    lab.msg(Msg::WatchRead(
+        lab.script().playback.last_rows_asked_at.unwrap(),
+        Vec::new(),
+    ));
     assert_eq!(lab.actions.len(), 1);
 }

@@ -18,7 +18,7 @@ fn fail_last_action(lab: &mut Lab) {
 }
 
 fn mistake(lab: &Lab) -> Option<MistakeKind> {
-    Some(lab.script().mistake.clone()?.kind)
+    Some(lab.script().playback.mistake.clone()?.kind)
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn sql_in_another_case_completes_the_turn() {
     let mut lab = Lab::live(SQL_TURN, true);
     lab.asked("sql p select 1");
     lab.answer(rows(&["1"]));
-    assert_eq!(lab.script().at, 1);
+    assert_eq!(lab.script().playback.at, 1);
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn goal_ignores_a_reading_from_before_a_promotion() {
     };
     lab.model.groups[0].timelines.push(promotion);
     lab.wait(1_000);
-    assert!(!lab.script().met[0]);
+    assert!(!lab.script().playback.met[0]);
 }
 
 #[test]
@@ -121,18 +121,18 @@ fn drill_waits_for_its_fault_to_show() {
     const STEPS: &str = r#"step = [{ pause = "1s" }, { task = "T", goal = "state(s1) = running" }]"#;
     let mut lab = Lab::live(STEPS, true);
     lab.model.edit_lesson(|script| {
-        script.drill = Some(Drill {
+        script.file.drill = Some(Drill {
             seed: 1,
             variants: vec!["frozen".to_owned()],
             shown_order: Vec::new(),
         });
     });
     lab.wait(2_000);
-    assert_eq!(lab.script().at, 1);
+    assert_eq!(lab.script().playback.at, 1);
 
     lab.frozen("s1");
     lab.wait(2_000);
-    assert!(lab.script().at > 1);
+    assert!(lab.script().playback.at > 1);
 }
 
 #[test]
@@ -148,6 +148,6 @@ fn turn_stays_open_if_the_cluster_reaches_its_target_by_itself() {
         assert_eq!(lab.is_yours(), stays_open);
 
         lab.asked("write 5");
-        assert_eq!(lab.script().deviating_command, None);
+        assert_eq!(lab.script().playback.deviating_command, None);
     }
 }

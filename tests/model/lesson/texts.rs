@@ -28,12 +28,12 @@ say = "Three"
 /// Waits in steps of 100 ms until the lesson is at that step; gives the time it took.
 fn until_step(lab: &mut Lab, step: usize) -> u64 {
     let begun = lab.at;
-    while lab.script().at != step {
+    while lab.script().playback.at != step {
         lab.wait_ms(100);
         assert!(
             lab.at - begun < 60_000_000,
             "the lesson stays at step {}",
-            lab.script().at
+            lab.script().playback.at
         );
     }
 
@@ -44,7 +44,7 @@ fn until_step(lab: &mut Lab, step: usize) -> u64 {
 fn autoplay_times_texts_by_length_and_waits_at_questions() {
     let mut lab = Lab::live(TEXTS, true);
     lab.wait_ms(60_000);
-    assert_eq!(lab.script().at, 0, "without auto-play a text waits for ever");
+    assert_eq!(lab.script().playback.at, 0, "without auto-play a text waits for ever");
     lab.key(Playback::Auto);
     let (left, whole) = lab.script().autoplay_left_and_total_ms(lab.model.shared.now).unwrap();
     assert!(left == whole, "what was read before doesn't count: {left} of {whole}");
@@ -56,7 +56,7 @@ fn autoplay_times_texts_by_length_and_waits_at_questions() {
     );
     lab.wait_ms(120_000);
     assert!(
-        matches!(lab.script().progress, StepProgress::Asking(_)),
+        matches!(lab.script().playback.progress, StepProgress::Asking(_)),
         "a question waits"
     );
     lab.key(Playback::Answer(1));
@@ -95,9 +95,9 @@ fn autoplay_can_change_pace_and_be_stopped() {
     lab.wait_ms(3_000);
     lab.key(Playback::Auto);
     lab.wait_ms(60_000);
-    assert_eq!(lab.script().at, 0);
+    assert_eq!(lab.script().playback.at, 0);
     lab.key(Playback::Next);
-    assert_eq!(lab.script().at, 1, "Space continues as usual");
+    assert_eq!(lab.script().playback.at, 1, "Space continues as usual");
 }
 
 #[test]
@@ -107,9 +107,9 @@ fn autoplay_pauses_while_rereading() {
     lab.key(Playback::Auto);
     lab.key(Playback::Back);
     lab.wait_ms(60_000);
-    assert_eq!((lab.script().at, lab.script().reread), (1, Some(0)));
+    assert_eq!((lab.script().playback.at, lab.script().playback.reread), (1, Some(0)));
     lab.key(Playback::Next);
-    assert_eq!(lab.script().at, 1, "back at its own text it restarts");
+    assert_eq!(lab.script().playback.at, 1, "back at its own text it restarts");
     assert!(until_step(&mut lab, 2) > 2_000);
 }
 
@@ -154,7 +154,9 @@ fn conditional_lesson(by_hand: bool) -> Lab {
 #[test]
 fn conditional_text_appears_when_true_and_stays_until_read() {
     let mut lab = conditional_lesson(true);
-    let reads = |lab: &Lab| matches!(lab.script().progress, StepProgress::Reading(_)).then_some(lab.script().at);
+    let reads = |lab: &Lab| {
+        matches!(lab.script().playback.progress, StepProgress::Reading(_)).then_some(lab.script().playback.at)
+    };
     assert_eq!((reads(&lab), lab.script().highlights().len()), (Some(1), 1));
     lab.wait(60_000);
     assert!(reads(&lab) == Some(1) && !lab.script().is_text_stale(lab.model.shared.now));
@@ -177,7 +179,7 @@ fn conditional_text_fails_when_false() {
     assert!(
         lab.script().is_over() && lab.script().passed_and_failed_counts() == (1, 0),
         "{:?}",
-        lab.script().results
+        lab.script().playback.results
     );
     let mut lab = Lab::live(&CONDITIONAL_TEXT.replace("= frozen", "= down"), false);
     let (id, _) = lab.actions.pop().unwrap();
@@ -186,6 +188,6 @@ fn conditional_text_fails_when_false() {
     assert!(
         lab.script().is_over() && lab.script().passed_and_failed_counts() == (0, 1),
         "{:?}",
-        lab.script().results
+        lab.script().playback.results
     );
 }

@@ -33,7 +33,7 @@ impl Lab {
     }
 
     pub(super) fn is_yours(&self) -> bool {
-        matches!(self.script().progress, StepProgress::AwaitingLearner(_))
+        matches!(self.script().playback.progress, StepProgress::AwaitingLearner(_))
     }
 
     pub(super) fn set_state(&mut self, node: &str, state: NodeState) {
@@ -60,7 +60,11 @@ impl Lab {
 fn the_text_stays_until_the_learner_has_acted() {
     let mut lab = Lab::live(FREEZE, true);
     assert_eq!(
-        (lab.is_yours(), lab.script().at, lab.script().displayed_text_index()),
+        (
+            lab.is_yours(),
+            lab.script().playback.at,
+            lab.script().displayed_text_index()
+        ),
         (true, 1, Some(0))
     );
     lab.wait(600_000);
@@ -68,7 +72,10 @@ fn the_text_stays_until_the_learner_has_acted() {
     lab.asked("freeze s1");
     assert_eq!(lab.actions.len(), 1, "the lab doesn't do it once more");
     lab.complete_freeze();
-    assert_eq!((lab.script().at, lab.script().results[1].ok), (2, true));
+    assert_eq!(
+        (lab.script().playback.at, lab.script().playback.results[1].ok),
+        (2, true)
+    );
     assert_eq!(
         lab.script().suspending_command(lab.model.shared.now),
         None,
@@ -123,7 +130,7 @@ fn back_from_the_learners_turn_shows_the_previous_text() {
     assert_eq!(lab.script().displayed_text_index(), Some(0));
     lab.key(Playback::Next);
     assert_eq!(
-        (lab.script().reread, lab.is_yours()),
+        (lab.script().playback.reread, lab.is_yours()),
         (None, true),
         "and on again the learner's turn stands"
     );
@@ -142,7 +149,7 @@ fn failed_learner_action_can_be_retried() {
     );
     lab.asked("freeze s1");
     lab.complete_freeze();
-    assert_eq!(lab.script().at, 2);
+    assert_eq!(lab.script().playback.at, 2);
 }
 
 /// After a detour, the lesson waits and continues as soon as its text is true again.
@@ -159,11 +166,14 @@ fn lesson_resumes_after_a_detour() {
     lab.frozen("s1");
     lab.wait(5_000);
     assert_eq!(
-        (lab.script().suspending_command(lab.model.shared.now), lab.script().at),
+        (
+            lab.script().suspending_command(lab.model.shared.now),
+            lab.script().playback.at
+        ),
         (None, 2)
     );
     lab.key(Playback::Next);
-    assert_eq!(lab.script().at, 3);
+    assert_eq!(lab.script().playback.at, 3);
 }
 
 #[test]
@@ -179,7 +189,10 @@ fn space_brings_the_cluster_back_to_the_lesson() {
     lab.complete_reset();
     lab.complete_freeze();
     assert_eq!(
-        (lab.script().at, lab.script().suspending_command(lab.model.shared.now)),
+        (
+            lab.script().playback.at,
+            lab.script().suspending_command(lab.model.shared.now)
+        ),
         (2, None)
     );
 }

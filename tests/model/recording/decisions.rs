@@ -136,5 +136,8 @@ fn a_replay_matches_commands_that_name_the_home_directory() {
     assert!(!format!("{stored:?}").contains("ada/private"));
     let replayed = outcomes(stored).1;
     assert_eq!((replayed.shared.drifted_at, replayed.shared.ops.len()), (None, 1));
-    assert_eq!(replayed.script().unwrap().results, lab.model.script().unwrap().results);
+    assert_eq!(
+        replayed.script().unwrap().playback.results,
+        lab.model.script().unwrap().playback.results
+    );
 }

@@ -311,8 +311,8 @@ fn task_hides_causes_until_why_is_asked_and_that_counts_as_one_hint() {
         lab.command("why");
         assert!(lab.mentions("pg_hba.conf"));
         let script = lab.model.script().unwrap();
-        let recorded: usize = script.learner.steps.values().map(|record| record.hints).sum();
-        assert_eq!((script.hints_taken, recorded), (hints, hints));
+        let recorded: usize = script.step_records().map(|(_, record)| record.hints).sum();
+        assert_eq!((script.playback.hints_taken, recorded), (hints, hints));
     }
 }
 

@@ -479,7 +479,7 @@ fn during_pauses_while_a_value_is_unknown() {
                 NodeObservation::Sample(Box::new(healthy_primary()))
             };
             lab.msg(Msg::Observed(Observation::Node(name("p"), observation)));
-            lab.script().results.first().map(|result| (number, result.ok))
+            lab.script().playback.results.first().map(|result| (number, result.ok))
         });
         assert_eq!(ended, Some(end), "{unknown}");
     }

@@ -73,12 +73,12 @@ fn from_takes_a_text_or_a_chapter() {
         ("ync", None),
         ("chapter 4", None),
     ] {
-        assert_eq!(step_to_start_at(&script, from).ok(), step, "{from}");
+        assert_eq!(step_to_start_at(&script.clone().into(), from).ok(), step, "{from}");
     }
 
     script.is_student_copy = true;
     assert_eq!(
-        ["2", "4"].map(|from| step_to_start_at(&script, from).ok()),
+        ["2", "4"].map(|from| step_to_start_at(&script.clone().into(), from).ok()),
         [Some(2), None]
     );
 }

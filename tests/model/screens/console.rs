@@ -34,7 +34,7 @@ impl User {
         let lesson = lesson.map(|steps| format!("title = 'T'\nsummary = 'S'\n{steps}"));
         let mut lab = Lab::opened(2, lesson.as_deref(), 0);
         lab.model.edit_lesson(|script| {
-            script.interactive = true;
+            script.file.interactive = true;
         });
         lab.finish_startup();
         lab.observe("p", primary_with_rule("s1"));
@@ -282,6 +282,10 @@ fn a_statement_completes_a_turn_and_another_one_is_a_detour() {
         user.lab.observe("p", primary_with_rule("s1"));
         user.lab.settle();
         let script = user.lab.model.script().unwrap();
-        assert_eq!((script.detour.len(), script.at), (detours, 2), "{typed}");
+        assert_eq!(
+            (script.playback.detour.len(), script.playback.at),
+            (detours, 2),
+            "{typed}"
+        );
     }
 }

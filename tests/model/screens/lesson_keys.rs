@@ -52,7 +52,7 @@ fn at_step(lesson: &str, is_wanted: impl Fn(&Step) -> bool) -> Lab {
     lab.set_lesson(reads(&script, at).script().cloned());
     if script.steps[at].by_learner {
         let now = lab.shared.now;
-        lab.edit_lesson(|script| script.progress = StepProgress::AwaitingLearner(now));
+        lab.edit_lesson(|script| script.playback.progress = StepProgress::AwaitingLearner(now));
     }
     lab
 }
@@ -131,7 +131,7 @@ fn a_key_that_the_feedback_suggests_needs_no_confirmation() {
     lab.set_lesson(script);
     assert_eq!(press(&mut view(), &lab, Key::Char('B')), []);
 
-    lab.edit_lesson(|script| script.goal.feedback = Some("`B` heals everything".to_owned()));
+    lab.edit_lesson(|script| script.playback.goal.feedback = Some("`B` heals everything".to_owned()));
     let healed = Intent::Command("heal".parse().unwrap());
     assert_eq!(press(&mut view(), &lab, Key::Char('B')), [healed]);
 }
@@ -218,7 +218,7 @@ fn a_turn_for_the_shell_says_how_to_leave_psql() {
     let first_turn = script.steps.iter().position(|step| step.by_learner).unwrap();
     let mut lab = reads(&script, first_turn);
     let now = lab.shared.now;
-    lab.edit_lesson(|script| script.progress = StepProgress::AwaitingLearner(now));
+    lab.edit_lesson(|script| script.playback.progress = StepProgress::AwaitingLearner(now));
 
     let wrapped_line = format!("lab=# echo {}", "x".repeat(80));
     for (output, is_in_psql) in [

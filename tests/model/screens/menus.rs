@@ -28,13 +28,13 @@ use crate::support::models::name;
 fn the_list_of_steps_spoils_nothing() {
     let at = |model: &Lab| picture(model, &with(ContentsWindow { selected: None }), (160, 45));
     let mut model = crate::support::models::lesson();
-    model.edit_lesson(|script| script.steps[2].name = "nothing returns any more".into());
+    model.edit_lesson(|script| script.file.steps[2].name = "nothing returns any more".into());
     let begun = at(&model);
     assert!(begun.contains("Last."), "{begun}");
     assert!(begun.contains("nothing returns any more"), "{begun}");
     model.edit_lesson(|script| {
-        (script.at, script.progress) = (0, replab_lesson::script::StepProgress::NotStarted);
-        script.results.clear();
+        (script.playback.at, script.playback.progress) = (0, replab_lesson::script::StepProgress::NotStarted);
+        script.playback.results.clear();
     });
     let fresh = at(&model);
     assert!(!fresh.contains("nothing returns any more"), "{fresh}");

@@ -306,7 +306,7 @@ fn the_heartbeat_alone_is_no_lag() {
         let mut lab = models::live(2, "");
         sample_of(&mut lab, 0).senders[0] = models::sender("s1", "async", [bytes; 4]);
         lab.set_lesson(models::lesson().script().cloned());
-        lab.edit_lesson(|script| script.steps[3].show = vec!["replay_lag(s1)".parse().unwrap()]);
+        lab.edit_lesson(|script| script.file.steps[3].show = vec!["replay_lag(s1)".parse().unwrap()]);
         change(&mut lab);
         assert_eq!(lab.first_group().replication_status()[0].behind, Some(bytes));
         SIZES.map(|size| picture(&lab, &view(), size).contains(&format!("{bytes} B")))
@@ -380,7 +380,7 @@ fn zoom_shows_what_the_lesson_marks_and_space_returns_to_the_text() {
         size: (160, 45),
         ..view()
     };
-    lab.edit_lesson(|script| script.steps[3].highlights = vec![HighlightTarget::Part(ScreenPart::Replication)]);
+    lab.edit_lesson(|script| script.file.steps[3].highlights = vec![HighlightTarget::Part(ScreenPart::Replication)]);
     press(&mut view, &lab, Key::Char('+'));
     assert_shows(&lab, &view, &["▸Replication", "Esc back to the lesson"]);
     assert_eq!(press(&mut view, &lab, Key::Char(' ')), []);
@@ -399,7 +399,7 @@ fn refusal_to_continue_goes_with_its_reason() {
     view.sync_with_lesson(&lab);
     assert!(view.toast.is_some());
     lab.edit_lesson(|script| {
-        (script.at, script.progress) = (5, StepProgress::Reading(models::at(192.0)));
+        (script.playback.at, script.playback.progress) = (5, StepProgress::Reading(models::at(192.0)));
     });
     view.sync_with_lesson(&lab);
     assert_eq!(view.toast, None);

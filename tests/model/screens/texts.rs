@@ -322,7 +322,7 @@ fn essentials_are_not_truncated_on_small_screens() {
         "{drawn}"
     );
     let mut failed = crate::support::models::lesson_over();
-    failed.edit_lesson(|script| script.results[4].ok = false);
+    failed.edit_lesson(|script| script.playback.results[4].ok = false);
     let drawn = picture(&failed, &view(), (80, 24));
     assert!(
         drawn.contains("✖ Finished: ") && drawn.contains("checks passed, 0 of 1 questions right."),

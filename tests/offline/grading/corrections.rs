@@ -66,7 +66,7 @@ fn a_bookmark_survives_a_new_text_and_a_renamed_chapter() {
         .replace("\"End\"", "\"The end\"");
     // Earlier releases stored no outline of the lesson.
     for played in [Some(earlier.script()), None] {
-        let saved = SavedAttempt::new(earlier.script().bookmark("lab1"), played);
+        let saved = SavedAttempt::new(earlier.script().bookmark("lab1"), played.map(|played| &played.file));
         let mut lab = Lab::of_file(&corrected, true);
         lab.msg(Msg::Resume(Box::new(saved.bookmark_for(lab.script()).unwrap())));
         assert_eq!(lab.learner().points, 5);

@@ -1,5 +1,6 @@
 //! A class that has played several editions of one lesson gets fair points.
 
+use replab_cluster::decisions::step_record::StepRecord;
 use replab_lesson::script::Script;
 use replab_scenario::{SHIPPED, released};
 
@@ -112,11 +113,15 @@ fn a_right_answer_to_a_released_lesson_is_right_after_resuming_todays() {
         let Some((name, text)) = SHIPPED.iter().find(|(name, _)| *name == lesson.name) else {
             continue;
         };
-        let mut old: Script = replab_scenario::parse(name, &lesson.text).unwrap().script;
+        let mut old = Script::from(replab_scenario::parse(name, &lesson.text).unwrap().script);
         let today = replab_scenario::parse(name, text).unwrap().script;
         for at in 0..old.steps.len() {
             if let Some(answer) = old.question_at_step(at).map(|question| question.answer) {
-                old.learner.steps.entry(at).or_default().first_answer = Some(answer);
+                let record = StepRecord {
+                    first_answer: Some(answer),
+                    ..StepRecord::default()
+                };
+                old.set_step_record(at, record);
             }
         }
 
@@ -126,7 +131,7 @@ fn a_right_answer_to_a_released_lesson_is_right_after_resuming_todays() {
             .map_or(Vec::new(), |bookmark| bookmark.results);
         let context = format!("{} {name}", lesson.release);
         if lesson.text == *text {
-            assert_eq!(carried.len(), old.learner.steps.len(), "{context}");
+            assert_eq!(carried.len(), old.step_records().count(), "{context}");
         } else {
             compared += carried.len();
         }

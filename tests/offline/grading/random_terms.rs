@@ -89,7 +89,7 @@ fn expected_points(attempts: &[Attempt], rule: &str, due: u32, today: u32) -> u3
 
 /// Reads on to the next question or task, and does something there.
 fn work(lab: &mut Lab, attempt: &mut Attempt, day: u32, rng: &mut Rng) {
-    while matches!(lab.script().progress, StepProgress::Reading(_)) {
+    while matches!(lab.script().playback.progress, StepProgress::Reading(_)) {
         lab.key(Playback::Next);
     }
     let Some(step) = lab.script().current_step().cloned() else {
@@ -153,7 +153,7 @@ pub(super) fn play_term(seed: u64, lesson_on: &dyn Fn(u32) -> String) -> (Vec<At
             lab.msg(Msg::Resume(Box::new(
                 stored.bookmark_for(lab.script()).expect("the place is kept"),
             )));
-            if lab.script().jump.is_some() {
+            if lab.script().playback.jump.is_some() {
                 lab.complete_reset();
             }
             current = *index;

@@ -1,7 +1,7 @@
 //! The task that 02284adf has saved in lesson 71, resumed in other editions of that lesson.
 
 use replab_homework::SavedAttempt;
-use replab_lesson::script::{Bookmark, Script};
+use replab_lesson::script::{Bookmark, Script, ScriptFile};
 use replab_scenario::{Consent, Edition, Scenario};
 
 use super::editions::text_of;
@@ -19,13 +19,13 @@ fn parse(name: &str, text: &str) -> Scenario {
     replab_scenario::parse_with(name, text, Edition::default(), Consent::Given).unwrap()
 }
 
-fn resume(stored: Value, mut script: Script) -> Bookmark {
+fn resume(stored: Value, mut script: ScriptFile) -> Bookmark {
     let saved: SavedAttempt = serde_json::from_value(stored).unwrap();
     script.hand_in.clone_from(&saved.bookmark.hand_in);
     saved.bookmark_for(&script).unwrap()
 }
 
-fn assert_keeps_everything(stored: Value, script: Script) {
+fn assert_keeps_everything(stored: Value, script: ScriptFile) {
     let bookmark = resume(stored, script.clone());
     assert_eq!(bookmark.chapter.as_deref(), Some("Old reports"));
     let mut lab = Lab::of_script(script, true);
@@ -115,10 +115,10 @@ fn self_study_resumes_in_the_same_chapter_of_a_rewritten_lesson() {
     ];
     for number in ["02", "20", "22", "23", "25", "35", "38", "64", "71"] {
         let today = replab_scenario::load(number).unwrap().script;
-        let mut played = parse(&today.name, text_of("535975fd", number)).script;
+        let mut played = Script::from(parse(&today.name, text_of("535975fd", number)).script);
         let chapters: Vec<(usize, String)> = played.chapters().map(|(at, name)| (at, name.to_owned())).collect();
         for (at, chapter) in chapters.into_iter().skip(1) {
-            played.at = at;
+            played.playback.at = at;
             let saved = SavedAttempt::new(played.bookmark("lab"), Some(&played));
             let step = today.step_of_bookmark(&saved.bookmark_for(&today).unwrap());
             let new_name = renamed.iter().find(|(old, _)| number == "02" && *old == chapter);

@@ -5,13 +5,14 @@ use replab_control::diagnosis::status::NodeStatus;
 use replab_lab::messages::Msg;
 use replab_lab::{Lab, LabModel};
 use replab_lesson::playback::Playback;
-use replab_lesson::script::{Script, Step as LessonStep, StepKind};
+use replab_lesson::script::{Step as LessonStep, StepKind};
 use replab_report::learner::LearnerReport;
 
 use super::screen;
 use super::steps::{Step, append, run, type_in};
 use crate::support::built_in::{script, script_of, shape_of, variants_of};
 use crate::support::harness::Harness;
+use crate::support::models::interactive;
 
 pub(super) const STALE_REPLICA: &str = "72";
 pub(super) const HANGING_COMMITS: &str = "73";
@@ -64,14 +65,14 @@ pub(super) fn setup_of(drill: &str) -> Vec<Step> {
 /// the deciding fact.
 async fn assert_no_false_lead(harness: &mut Harness, fact: &str) {
     let is_read = |model: LabModel| {
-        let readings = &script(model).goal.config_readings;
+        let readings = &script(model).playback.goal.config_readings;
         !readings.is_empty()
             && readings
                 .values()
                 .all(|reading| matches!(reading.answer, Some((_, Ok(_)))))
     };
     harness.until_true("the configuration files", is_read).await;
-    for (node, reading) in &script(harness.model()).goal.config_readings {
+    for (node, reading) in &script(harness.model()).playback.goal.config_readings {
         assert_eq!(reading.answer.clone().unwrap().1.unwrap(), "NULL", "{node}");
     }
 
@@ -91,10 +92,7 @@ async fn assert_no_false_lead(harness: &mut Harness, fact: &str) {
 
 /// `fact` decides the case. The checklist must show it on `node`, and so must the variant's shortest way to the evidence.
 async fn play(mut harness: Harness, (drill, variant): (&str, &str), (node, fact): (&str, &str)) {
-    let played = Script {
-        interactive: true,
-        ..script_of(drill, variant)
-    };
+    let played = interactive(script_of(drill, variant));
     let goal = played.goal_step_of_task(0);
     let solution = ShellLine::all_in(played.steps[goal].hints.last().unwrap());
     let StepKind::Say(evidence) = played.steps[goal + 3].kind.clone() else {
@@ -102,9 +100,11 @@ async fn play(mut harness: Harness, (drill, variant): (&str, &str), (node, fact)
     };
     harness.listen();
     harness.session.lab.set_lesson(Some(played));
-    harness.until_true("the task", |model| script(model).at >= goal).await;
+    harness
+        .until_true("the task", |model| script(model).playback.at >= goal)
+        .await;
     let is_read = |model: LabModel| {
-        let readings = &script(model).goal.readings;
+        let readings = &script(model).playback.goal.readings;
         readings.iter().all(|reading| reading.answer.is_some())
     };
     harness.until_true("the goal's first reading", is_read).await;
@@ -146,7 +146,9 @@ async fn play(mut harness: Harness, (drill, variant): (&str, &str), (node, fact)
 
     assert_no_false_lead(&mut harness, fact).await;
     type_in(&mut harness, &solution).await;
-    harness.until_true("the goal", |model| script(model).at > goal).await;
+    harness
+        .until_true("the goal", |model| script(model).playback.at > goal)
+        .await;
     let answer = script(harness.model()).question_at_step(goal + 1).unwrap().answer;
     harness.session.handle_message(Msg::Play(Playback::Answer(answer)));
     let report = LearnerReport::from_script(script(harness.model()), harness.model().shared.now);
@@ -155,7 +157,7 @@ async fn play(mut harness: Harness, (drill, variant): (&str, &str), (node, fact)
     // The debrief's figures for the shortest repair are those of the solution.
     let played = script(harness.model());
     let shortest = played.steps[goal + 4].shortest_repair.unwrap();
-    let costs = &played.costs;
+    let costs = &played.playback.costs;
     assert_eq!(
         (costs.restarts, costs.rebuilds, costs.failed_tests),
         (shortest.restarts, shortest.rebuilds, 0)
@@ -220,7 +222,7 @@ async fn drill_without_a_test_still_counts_the_writes(mut harness: Harness) {
     let goal = played.goal_step_of_task(0);
     played.steps[goal].experiments.clear();
     played.interactive = true;
-    harness.session.lab.set_lesson(Some(played));
+    harness.session.lab.set_lesson(Some(played.into()));
     harness
         .until_true("the task", |model| script(model).has_open_task())
         .await;
@@ -233,7 +235,7 @@ async fn drill_without_a_test_still_counts_the_writes(mut harness: Harness) {
 
     harness.until_true("the end", |model| script(model).is_over()).await;
     let played = script(harness.model());
-    assert!(played.mistake.is_some());
+    assert!(played.playback.mistake.is_some());
     assert_eq!(LearnerReport::from_script(played, harness.model().shared.now).points, 0);
     harness.close().await;
 }

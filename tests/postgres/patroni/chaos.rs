@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use replab_chaos::patroni::generate_scenario_draft;
 use replab_cluster::journal::EntryKind;
-use replab_lesson::script::Script;
+use replab_lesson::script::{Script, ScriptFile};
 use replab_report::Report;
 use replab_ui::Panel;
 
@@ -102,7 +102,7 @@ async fn play(seed: u64) {
     let text = generate_scenario_draft(seed, LENGTH_MS).to_toml();
     let scenario = replab_scenario::parse("chaos", &text).unwrap();
     let setup = if seed.is_multiple_of(2) { ON_18 } else { INSTALLED };
-    let script = Script {
+    let script = ScriptFile {
         interactive: false,
         ..scenario.script
     };

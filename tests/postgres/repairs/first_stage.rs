@@ -5,12 +5,13 @@ use replab_data::experiment::FailureKind::{ClaimUnmet, CommitUnprotected};
 use replab_lab::LabModel;
 use replab_lab::messages::Msg;
 use replab_lesson::playback::Playback;
-use replab_lesson::script::{Script, Step};
+use replab_lesson::script::Step;
 
 use super::Verdict::{Accepted, Explained, Forbidden, Refused};
 use super::{Attempt, UNTIL_REPLAYED, attempt, attempt_in_docker, open_task};
 use crate::support::built_in::{script, script_of, shape_of};
 use crate::support::harness::Harness;
+use crate::support::models::interactive;
 
 const ORDER_BY_ORDER: &str =
     "p$ for n in $(seq 100); do echo \"INSERT INTO orders VALUES ('item $n');\"; done | psql -q";
@@ -150,12 +151,9 @@ async fn a_refused_pg_hba_conf_keeps_the_step_open(mut harness: Harness) {
     let edits_file = |step: &Step| step.by_learner && step.commands()[0].to_string().contains("pg_hba.conf");
     let turn = lesson.steps.iter().position(edits_file).unwrap();
     harness.listen();
-    harness.session.lab.set_lesson(Some(Script {
-        interactive: true,
-        ..lesson
-    }));
+    harness.session.lab.set_lesson(Some(interactive(lesson)));
     harness.session.handle_message(Msg::Play(Playback::Step(turn - 1)));
-    let is_at_turn = |model: LabModel| script(model).at == turn && script(model).is_learners_turn();
+    let is_at_turn = |model: LabModel| script(model).playback.at == turn && script(model).is_learners_turn();
     harness.until_true("the turn", is_at_turn).await;
 
     let append = "for method in scram-sha256 scram-sha-256; do \
@@ -167,14 +165,25 @@ async fn a_refused_pg_hba_conf_keeps_the_step_open(mut harness: Harness) {
     };
     harness.until_true("the refusal", is_refused).await;
 
-    let advice = |model: LabModel| Some(script(model).goal.feedback.as_ref()?.split_once("with: ")?.1.to_owned());
+    let advice = |model: LabModel| {
+        Some(
+            script(model)
+                .playback
+                .goal
+                .feedback
+                .as_ref()?
+                .split_once("with: ")?
+                .1
+                .to_owned(),
+        )
+    };
     let repair = harness.until("the advice", advice).await;
     harness
         .try_shell("p", &format!("{repair}; pg_ctl reload"))
         .await
         .unwrap();
     harness
-        .until_true("the next step", |model| script(model).at > turn)
+        .until_true("the next step", |model| script(model).playback.at > turn)
         .await;
     harness.close().await;
 }

@@ -143,7 +143,7 @@ async fn server_that_is_killed_during_a_tests_restart_stays_down() {
     harness
         .until_true("the verdict", |model| !script(model).is_testing_repair())
         .await;
-    let failure = script(harness.model()).goal.test.failure.as_ref().unwrap();
+    let failure = script(harness.model()).playback.goal.test.failure.as_ref().unwrap();
     assert_eq!(failure.kind, FailureKind::Inconclusive);
     assert!(harness.try_psql("p", "SELECT").await.is_err());
     harness.close().await;

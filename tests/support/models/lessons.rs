@@ -3,6 +3,7 @@
 #![allow(clippy::wildcard_imports, reason = "what the models are made of")]
 
 use super::*;
+use replab_lesson::script::ScriptFile;
 
 /// The frozen picture inside a lesson.
 pub fn lesson() -> Lab {
@@ -14,7 +15,7 @@ pub fn lesson() -> Lab {
         during_ms: 0,
     };
     let step = |name: &str, kind| Step::new(name, kind);
-    model.set_lesson(Some(Script {
+    let mut script = Script::from(ScriptFile {
         name: "10-freeze-is-not-crash".into(),
         title: "Freeze is not crash".into(),
         summary: "s1 frozen: commits wait until the primary gives up on it".into(),
@@ -40,36 +41,37 @@ pub fn lesson() -> Lab {
             step("say", say("Last.")),
         ],
         interactive: true,
-        at: 3,
-        progress: StepProgress::Reading(at(190.0)),
-        results: vec![
-            StepResult {
-                ok: true,
-                ms: 0,
-                detail: String::new(),
-                wording: String::new(),
-                log_line: None,
-                after: 0,
-            },
-            StepResult {
-                ok: true,
-                ms: 80,
-                detail: String::new(),
-                wording: String::new(),
-                log_line: None,
-                after: 0,
-            },
-            StepResult {
-                ok: true,
-                ms: 310,
-                detail: "waiting was 8 after 0.3 s".into(),
-                wording: String::new(),
-                log_line: None,
-                after: 0,
-            },
-        ],
-        ..Script::default()
-    }));
+        ..ScriptFile::default()
+    });
+    script.playback.at = 3;
+    script.playback.progress = StepProgress::Reading(at(190.0));
+    script.playback.results = vec![
+        StepResult {
+            ok: true,
+            ms: 0,
+            detail: String::new(),
+            wording: String::new(),
+            log_line: None,
+            after: 0,
+        },
+        StepResult {
+            ok: true,
+            ms: 80,
+            detail: String::new(),
+            wording: String::new(),
+            log_line: None,
+            after: 0,
+        },
+        StepResult {
+            ok: true,
+            ms: 310,
+            detail: "waiting was 8 after 0.3 s".into(),
+            wording: String::new(),
+            log_line: None,
+            after: 0,
+        },
+    ];
+    model.set_lesson(Some(script));
     model
 }
 
@@ -77,12 +79,12 @@ pub fn lesson() -> Lab {
 pub fn lesson_waits() -> Lab {
     let mut model = lesson();
     model.edit_lesson(|script| {
-        script.at = 4;
-        script.progress = StepProgress::Watching {
+        script.playback.at = 4;
+        script.playback.progress = StepProgress::Watching {
             since: at(191.0),
             held: None,
         };
-        script.results.push(StepResult {
+        script.playback.results.push(StepResult {
             ok: true,
             ms: 900,
             detail: String::new(),
@@ -108,14 +110,14 @@ pub fn lesson_asks() -> Lab {
             why: "# Connected, but silent\n\np hears nothing, and nothing tells it otherwise.".into(),
         };
 
-        script.steps[3] = Step {
+        script.file.steps[3] = Step {
             chapter: Some("A freeze".into()),
             hints: vec!["What does p know of s1?".into(), "Look at the countdown.".into()],
             ..Step::new("ask", StepKind::Ask(question))
         };
-        script.steps[5] = Step::new("answer", StepKind::Reveal(3));
-        script.progress = StepProgress::Asking(at(190.0));
-        script.hints = 1;
+        script.file.steps[5] = Step::new("answer", StepKind::Reveal(3));
+        script.playback.progress = StepProgress::Asking(at(190.0));
+        script.playback.hints = 1;
     });
     model
 }
@@ -124,7 +126,7 @@ pub fn lesson_asks() -> Lab {
 pub fn lesson_reveals() -> Lab {
     let mut model = lesson_asks();
     model.edit_lesson(|script| {
-        script.answers.insert(3, 0);
+        script.set_answer(3, 0);
         let passed = StepResult {
             ok: true,
             ms: 900,
@@ -133,8 +135,9 @@ pub fn lesson_reveals() -> Lab {
             log_line: None,
             after: 0,
         };
-        script.results.extend([passed.clone(), passed]);
-        (script.at, script.hints, script.progress) = (5, 0, StepProgress::Reading(at(192.0)));
+        script.playback.results.extend([passed.clone(), passed]);
+        (script.playback.at, script.playback.hints, script.playback.progress) =
+            (5, 0, StepProgress::Reading(at(192.0)));
     });
     model
 }
@@ -144,7 +147,11 @@ pub fn lesson_auto() -> Lab {
     let mut model = lesson();
     let now = model.shared.now;
     model.edit_lesson(|script| {
-        (script.autoplay_since, script.speed, script.progress) = (Some(at(10.0)), 2, StepProgress::Reading(now));
+        (
+            script.playback.autoplay_since,
+            script.playback.speed,
+            script.playback.progress,
+        ) = (Some(at(10.0)), 2, StepProgress::Reading(now));
     });
     model
 }
@@ -161,8 +168,8 @@ pub fn lesson_over() -> Lab {
             log_line: None,
             after: 0,
         };
-        script.results.push(text);
-        script.at = script.steps.len();
+        script.playback.results.push(text);
+        script.playback.at = script.steps.len();
     });
     model
 }
@@ -171,9 +178,9 @@ pub fn lesson_over() -> Lab {
 pub fn lesson_stopped() -> Lab {
     let mut model = lesson_waits();
     model.edit_lesson(|script| {
-        script.steps[4].name = "no commit is blocked".into();
+        script.file.steps[4].name = "no commit is blocked".into();
         let detail = "waiting = 0: it is 8 (after 8004 ms)".into();
-        script.results.push(StepResult {
+        script.playback.results.push(StepResult {
             ok: false,
             ms: 8_004,
             detail,
@@ -181,7 +188,23 @@ pub fn lesson_stopped() -> Lab {
             log_line: None,
             after: 0,
         });
-        script.at = script.steps.len();
+        script.playback.at = script.steps.len();
     });
     model
+}
+
+/// The lesson before its first step, with texts that wait for a reader.
+pub fn interactive(file: ScriptFile) -> Script {
+    Script::from(ScriptFile {
+        interactive: true,
+        ..file
+    })
+}
+
+/// The same with these steps, at one of them.
+pub fn waiting_at(steps: Vec<Step>, at: usize, progress: StepProgress) -> Script {
+    let mut script = interactive(ScriptFile::new("", "", "", steps));
+    script.playback.at = at;
+    script.playback.progress = progress;
+    script
 }

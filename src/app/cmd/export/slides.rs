@@ -30,14 +30,15 @@ pub(super) fn write(
     size: (u16, u16),
     shade: Shade,
 ) -> Result<()> {
+    let script = recorded.end.lesson();
     // A text may have been shown several times.
     let moments: BTreeMap<_, _> = recorded
         .index
         .texts
         .iter()
-        .map(|moment| (moment.step, moment))
+        .filter_map(|moment| Some((script?.step_index(moment.step)?, moment)))
         .collect();
-    let Some(script) = recorded.end.lesson().filter(|_| !moments.is_empty()) else {
+    let (Some(script), false) = (script, moments.is_empty()) else {
         bail!(UsageError(format!(
             "{} has no lesson's texts; --svg AT exports the screen at a moment",
             recorded.name
@@ -85,10 +86,10 @@ fn is_own_slide(path: &Path) -> bool {
 fn render(mut lab: Lab, (width, height): (u16, u16), shade: Shade) -> Buffer {
     // How the lesson was played has no place on a slide.
     lab.edit_lesson(|script| {
-        script.answers.clear();
-        script.autoplay_since = None;
-        script.has_presenter = false;
-        script.last_error = None;
+        script.playback.answers.clear();
+        script.playback.autoplay_since = None;
+        script.file.has_presenter = false;
+        script.playback.last_error = None;
     });
 
     let mut view = export_view(Medium::Slide, (width, height), shade);

@@ -186,7 +186,7 @@ pub(crate) fn next_step(model: LabModel, view: &mut View) -> KeyResult<Option<In
         return Ok(view.take_presenter_step(step, script));
     }
 
-    if script.needs_new_lab() && script.reread.is_none() {
+    if script.needs_new_lab() && script.playback.reread.is_none() {
         if view.file_error.is_some() {
             return Err("the file has an error, so the new lab can't be opened yet".to_owned());
         }
@@ -220,7 +220,11 @@ pub(crate) fn why_next_step_is_blocked(model: LabModel, view: &View) -> Option<S
     let now = model.shared.now;
     let is_off_course =
         script.offers_rebuild(now) || script.suspending_command(now).is_some() || script.shown_mistake(now).is_some();
-    if is_off_course || script.is_learners_turn() || script.reread.is_some() || view.presenter_step(model).is_some() {
+    if is_off_course
+        || script.is_learners_turn()
+        || script.playback.reread.is_some()
+        || view.presenter_step(model).is_some()
+    {
         return None;
     }
 
@@ -230,11 +234,11 @@ pub(crate) fn why_next_step_is_blocked(model: LabModel, view: &View) -> Option<S
         "this was the last lesson of the class; q quits"
     } else if script.is_over() {
         "the lesson is over; X leaves it, and the lab stays"
-    } else if matches!(script.progress, StepProgress::Asking(_)) {
+    } else if matches!(script.playback.progress, StepProgress::Asking(_)) {
         "a question is open: answer with a digit, or H for a hint"
     } else if script.has_open_task() {
         "the lesson continues when the goal is reached; H gives a hint"
-    } else if matches!(script.progress, StepProgress::Reading(_)) {
+    } else if matches!(script.playback.progress, StepProgress::Reading(_)) {
         return None;
     } else {
         "the lesson continues when this step is done"
@@ -260,7 +264,11 @@ pub(crate) fn lesson_playback_for_key(model: LabModel, key: Key) -> Option<Playb
 
 pub(crate) fn go_back_to_previous_text(model: LabModel, view: &mut View) -> KeyResult<Option<Intent>> {
     let script = running_lesson(model)?;
-    let from = script.reread.unwrap_or(script.current_index()).min(script.steps.len());
+    let from = script
+        .playback
+        .reread
+        .unwrap_or(script.current_index())
+        .min(script.steps.len());
     if !script.steps[..from].iter().any(Step::is_text) {
         return Err("this is the lesson's first text".to_owned());
     }
@@ -278,7 +286,7 @@ pub(crate) fn test_repair(model: LabModel, _: &mut View) -> KeyResult<Option<Int
 pub(crate) fn show_next_hint(model: LabModel, view: &mut View) -> KeyResult<Option<Intent>> {
     let script = running_lesson(model)?;
     match script.current_step().map(|s| s.hints.len()) {
-        Some(n) if n > script.hints || script.can_show_solution() => {
+        Some(n) if n > script.playback.hints || script.can_show_solution() => {
             view.scroll.remove(&Panel::Lesson);
             Ok(Some(Intent::Play(Playback::Hint)))
         }
@@ -300,7 +308,7 @@ pub(crate) fn toggle_autoplay(model: LabModel, view: &mut View) -> KeyResult<Opt
         return Err("the lesson is over".to_owned());
     }
 
-    let text = if script.autoplay_since.is_some() {
+    let text = if script.playback.autoplay_since.is_some() {
         "autoplay is off: each text waits for Space"
     } else {
         "autoplay is on; questions wait for you; < and > change the pace"
@@ -314,7 +322,7 @@ pub(crate) fn leave_or_resume_lesson(model: LabModel, view: &mut View) -> KeyRes
         suggestions.is_hidden = !suggestions.is_hidden;
         return Ok(None);
     }
-    if model.lesson().is_some_and(|lesson| lesson.is_suspended) {
+    if model.lesson().is_some_and(|lesson| lesson.playback.is_suspended) {
         return Ok(Some(Intent::Play(Playback::Return)));
     }
 

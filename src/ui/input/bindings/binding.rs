@@ -131,7 +131,7 @@ impl KeyBinding {
     /// Why the key is unavailable now; None if it is available.
     pub(crate) fn unavailable_reason(&self, model: LabModel, view: &View) -> Option<String> {
         let can_toggle_guidance =
-            model.lesson().is_some_and(|lesson| lesson.is_suspended) || view.suggestions.is_some();
+            model.lesson().is_some_and(|lesson| lesson.playback.is_suspended) || view.suggestions.is_some();
         match self.handler {
             _ if self.needs_hidden_panels(model, view) => Some(PANELS_ARE_HIDDEN.to_owned()),
             KeyHandler::Action(make) => make(model, view).and_then(|c| check_admission(model.state(), &c)).err(),

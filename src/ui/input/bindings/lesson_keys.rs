@@ -18,7 +18,7 @@ pub(crate) fn lesson_keys(script: &Script, model: LabModel, view: &View) -> Vec<
     let mut keys = Vec::new();
     let mut add = |key: Key, label: &str| keys.push((key, label.to_owned()));
 
-    if script.reread.is_some() {
+    if script.playback.reread.is_some() {
         add(Key::Char(' '), "next");
         add(Key::Backspace, "back");
         add(Key::Esc, "back to now");
@@ -86,5 +86,5 @@ pub(crate) fn lesson_keys(script: &Script, model: LabModel, view: &View) -> Vec<
 /// Whether the lab's keys are offered too: in a task that allows them, and after the lesson.
 pub(crate) fn allows_any_key(script: &Script) -> bool {
     let is_free = |step: &Step| script.has_open_task() && !step.shell_only;
-    script.reread.is_none() && script.current_step().is_none_or(is_free)
+    script.playback.reread.is_none() && script.current_step().is_none_or(is_free)
 }

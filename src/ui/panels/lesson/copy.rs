@@ -12,7 +12,7 @@ use crate::view::View;
 pub(crate) fn next_shown_command(model: LabModel, view: &mut View) -> Option<Intent> {
     let script = model.script()?;
     let commands = shown_commands(script, model);
-    let step = script.reread.unwrap_or(script.at);
+    let step = script.playback.reread.unwrap_or(script.playback.at);
     let index = match view.copied_command {
         Some((last_step, last)) if last_step == step && last + 1 < commands.len() => last + 1,
         _ => 0,

@@ -15,7 +15,7 @@ use crate::widgets;
 pub(super) fn text_lines(script: &Script, model: LabModel, width: usize, theme: &Theme) -> Option<Vec<Line<'static>>> {
     let now = model.shared.now;
     let Some(mistake) = script.shown_mistake(now) else {
-        if !script.is_text_stale(now) || script.reread.is_some() || script.offers_rebuild(now) {
+        if !script.is_text_stale(now) || script.playback.reread.is_some() || script.offers_rebuild(now) {
             return None;
         }
         let command = script.suspending_command(now)?;

@@ -22,9 +22,9 @@ use crate::widgets::{self, spinner_frame};
 /// The panel's last lines.
 pub(super) fn next_action_lines(script: &Script, model: LabModel, width: usize, view: &View) -> Vec<Line<'static>> {
     let theme = &view.theme;
-    let waits_for_keys = script.reread.is_some()
+    let waits_for_keys = script.playback.reread.is_some()
         || matches!(
-            script.progress,
+            script.playback.progress,
             StepProgress::Reading(_) | StepProgress::Asking(_) | StepProgress::AwaitingLearner(_)
         );
     if view.medium != Medium::Terminal && waits_for_keys {
@@ -48,17 +48,17 @@ pub(super) fn next_action_lines(script: &Script, model: LabModel, width: usize, 
         return vec![prompt_line(key, " returns to the lesson", "", theme)];
     }
 
-    if script.reread.is_none() {
+    if script.playback.reread.is_none() {
         if let Some(command) = script.suspending_command(model.shared.now) {
             let text = format!(" resets the lab for the lesson: you ran `{command}`");
             return badged_lines(widgets::badge("Space", theme.badge_good), &text, width, theme);
         }
 
-        if script.is_learners_turn() && script.goal.is_already_reached {
+        if script.is_learners_turn() && script.playback.goal.is_already_reached {
             return vec![prompt_line("Space", " continues: this is already done", "", theme)];
         }
 
-        if let Some(why) = &script.goal.dead_end {
+        if let Some(why) = &script.playback.goal.dead_end {
             let text = format!(" {why}: `[` restarts the chapter");
             return badged_lines(widgets::badge("✖", theme.badge_bad), &text, width, theme);
         }
@@ -70,7 +70,7 @@ pub(super) fn next_action_lines(script: &Script, model: LabModel, width: usize, 
     }
 
     let mut lines = Vec::new();
-    let is_reading = matches!(script.progress, StepProgress::Reading(_)) && script.reread.is_none();
+    let is_reading = matches!(script.playback.progress, StepProgress::Reading(_)) && script.playback.reread.is_none();
     if is_reading
         && let Some(step) = script.displayed_text_step()
         && let Some(tool) = &step.tool
@@ -104,28 +104,31 @@ pub(super) fn with_keys(text: &str, style: Style, theme: &Theme) -> impl Iterato
 
 fn progress_line(script: &Script, model: LabModel, width: usize, view: &View) -> Line<'static> {
     let theme = &view.theme;
-    if script.reread.is_some() {
+    if script.playback.reread.is_some() {
         let badge = widgets::badge("◀ The past", theme.badge_warn);
         return line![badge, span!(theme.key; " Space goes forward, Esc returns to now")];
     }
 
     let spin = spinner_frame(model.shared.now);
-    if let Some(jump) = &script.jump
-        && (script.at < jump.to || jump.reset.is_none())
+    if let Some(jump) = &script.playback.jump
+        && (script.playback.at < jump.to || jump.reset.is_none())
     {
         let text = format!("{spin} rebuilding the cluster, and repeating the earlier steps");
         return prose::clipped_line(&text, theme.info, width);
     }
 
     if script.disclosure().hides_preparation
-        && !matches!(script.progress, StepProgress::Reading(_) | StepProgress::Asking(_))
+        && !matches!(
+            script.playback.progress,
+            StepProgress::Reading(_) | StepProgress::Asking(_)
+        )
     {
         return prose::clipped_line(&format!("{spin} the lab is preparing the task"), theme.info, width);
     }
 
     let can_pass = view.presenter_step(model) == Some(PresenterStep::Pass) && !view.is_typing();
     let age = |since: &Stamp| format_elapsed(model.shared.now.ms_since(*since));
-    let text = match (script.current_step().map(|s| &s.kind), &script.progress) {
+    let text = match (script.current_step().map(|s| &s.kind), &script.playback.progress) {
         (Some(StepKind::Ask(question)), StepProgress::Asking(_)) => {
             let has_hint_key = script.has_hints_left() && !view.is_typing();
             let text = if has_hint_key {
@@ -171,7 +174,7 @@ fn progress_line(script: &Script, model: LabModel, width: usize, view: &View) ->
         (Some(StepKind::Goal { .. }), _) if can_pass => {
             return prompt_line("Your turn", " $ for a shell, H for a hint", "   Space solves it", theme);
         }
-        (Some(StepKind::Goal { .. }), _) if script.interactive && !script.showing_solution => {
+        (Some(StepKind::Goal { .. }), _) if script.interactive && !script.playback.showing_solution => {
             return open_goal_line(script, width, theme);
         }
         _ => "continues automatically".to_owned(),

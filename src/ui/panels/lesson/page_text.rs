@@ -29,7 +29,7 @@ pub struct LessonText {
 /// What the lesson says now; None without a lesson or before its first text.
 pub fn current_lesson_text(lab: &Lab) -> Option<LessonText> {
     let mut script = lab.script().cloned()?;
-    script.answers.clear();
+    script.playback.answers.clear();
     let step = script.displayed_text_step()?;
     let kind = step.kind_name();
     let values = lab.lesson_metric_values();

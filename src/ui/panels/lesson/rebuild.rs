@@ -17,7 +17,7 @@ pub(super) fn offer_lines(script: &Script, model: LabModel, width: usize, view: 
     let (reason, offer) = if script.needs_new_lab() {
         let reason = "The file's cluster has changed.".to_owned();
         (Some(reason), "opens a new lab at this text")
-    } else if script.outdated.is_some() {
+    } else if script.playback.outdated.is_some() {
         let reason = "An earlier step has changed in the file.".to_owned();
         (Some(reason), "replays the steps up to this text")
     } else {

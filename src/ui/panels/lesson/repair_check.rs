@@ -17,7 +17,7 @@ pub(super) fn replaces_goal(script: &Script) -> bool {
 /// Empty unless the open task has a test, and the learner has reached its goal now or earlier.
 pub(super) fn items(script: &Script, view: &View) -> Vec<Item> {
     let theme = &view.theme;
-    let test = &script.goal.test;
+    let test = &script.playback.goal.test;
     let mut items = Vec::new();
 
     if let Some(passed) = test.passed {
@@ -60,7 +60,7 @@ fn describe_failure(failure: &TestFailure, view: &View) -> String {
 }
 
 fn describe_wait(script: &Script) -> Option<String> {
-    let test = &script.goal.test;
+    let test = &script.playback.goal.test;
     match &test.busy_shell {
         _ if test.running.is_some() => None,
         Some(node) => Some(format!("The test is waiting until your command on {node} ends")),

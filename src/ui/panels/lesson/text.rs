@@ -12,7 +12,7 @@ use crate::panels::lesson::debrief;
 pub(crate) fn without_answer(model: LabModel, sentences: Sentences) -> String {
     match model.script() {
         Some(script) if script.is_awaiting_answer() => sentences.without(Spoiler::Prediction),
-        Some(script) if script.first_visible_journal_entry() > 0 && script.hints == 0 => {
+        Some(script) if script.first_visible_journal_entry() > 0 && script.playback.hints == 0 => {
             sentences.without(Spoiler::Cause)
         }
         _ => sentences.text,
@@ -49,12 +49,12 @@ pub(super) fn current_narration(script: &Script) -> String {
     if let Some(shortest) = step.shortest_repair
         && script.has_learner_solved_drill()
     {
-        text += &format!("\n\n{}", debrief::comparison(&script.costs, shortest));
+        text += &format!("\n\n{}", debrief::comparison(&script.playback.costs, shortest));
     }
-    if script.reread.is_none()
+    if script.playback.reread.is_none()
         && let Some(current) = script.current_step()
     {
-        for hint in current.hints.iter().take(script.hints) {
+        for hint in current.hints.iter().take(script.playback.hints) {
             text += &format!("\n\n{}", as_hint(hint));
         }
     }
@@ -75,8 +75,8 @@ pub(super) fn step_markdown(script: &Script, kind: &StepKind) -> String {
             };
 
             let right = question.correct_choice();
-            let verdict = match script.answers.get(question_step) {
-                Some(n) if *n == question.answer => format!("✔ Right: **{right}**"),
+            let verdict = match script.answer_to(*question_step) {
+                Some(n) if n == question.answer => format!("✔ Right: **{right}**"),
                 Some(_) => format!("Not quite. The answer is: **{right}**"),
                 None => format!("**{right}**"),
             };

@@ -82,7 +82,7 @@ impl Turn<'_> {
 
     /// A further sentence on what Space does, unless that would be typed.
     fn alternative(&self) -> String {
-        match &self.script.interfering_command {
+        match &self.script.playback.interfering_command {
             _ if self.view.is_typing() => String::new(),
             Some(command) => format!(". Or `Space` resets the lab to before `{command}`"),
             None => ". Space: the lab does it".to_owned(),
@@ -123,7 +123,7 @@ impl Turn<'_> {
 
     /// Why the command isn't possible after what the learner has done instead.
     fn refusal(&self, wanted: &Command) -> Option<String> {
-        if self.script.interfering_command.is_none() || wanted.targets_other_group(self.model.state()) {
+        if self.script.playback.interfering_command.is_none() || wanted.targets_other_group(self.model.state()) {
             return None;
         }
         check_admission(self.model.state(), wanted).err()

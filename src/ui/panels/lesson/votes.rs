@@ -26,7 +26,7 @@ pub(super) fn lines(script: &Script, width: usize, view: &View) -> Vec<Line<'sta
         let total = count_with_noun(poll.total() as u64, "vote");
         return vec![Line::styled(format!("{total} so far"), view.theme.info)];
     }
-    if view.text_before_explanation(script).is_none() && script.autoplay_since.is_none() {
+    if view.text_before_explanation(script).is_none() && script.playback.autoplay_since.is_none() {
         return Vec::new();
     }
     bars(&poll, width, &view.theme)

@@ -33,8 +33,8 @@ impl ExpectedKey {
     /// blank before a command.
     pub(crate) fn of(script: &Script, model: LabModel) -> Self {
         let now = model.shared.now;
-        let continues = matches!(script.progress, StepProgress::Reading(_))
-            || script.goal.is_already_reached
+        let continues = matches!(script.playback.progress, StepProgress::Reading(_))
+            || script.playback.goal.is_already_reached
             || script.suspending_command(now).is_some();
         if script.shown_mistake(now).is_some() || script.offers_rebuild(now) || (continues && !script.is_over()) {
             Self::Space
@@ -62,8 +62,8 @@ impl View {
         };
 
         self.terminals.expected_key = ExpectedKey::of(script, model);
-        let is_new_solution = script.showing_solution && !self.terminals.was_showing_solution;
-        self.terminals.was_showing_solution = script.showing_solution;
+        let is_new_solution = script.playback.showing_solution && !self.terminals.was_showing_solution;
+        self.terminals.was_showing_solution = script.playback.showing_solution;
         if is_new_text || is_new_solution {
             self.terminals.is_used_since_text = false;
         }
@@ -99,7 +99,7 @@ impl View {
         };
         let has_work = |script: &Script| {
             let names_node = node_of_expected_sql(model).is_some() || !script.shells_of_step(model.state()).is_empty();
-            !script.showing_solution && (names_node || script.has_open_task())
+            !script.playback.showing_solution && (names_node || script.has_open_task())
         };
         self.terminals.is_used_since_text
             || terminal.emulator.screen().alternate_screen()

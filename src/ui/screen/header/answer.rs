@@ -82,7 +82,7 @@ pub(super) fn entries_to_show(model: LabModel<'_>) -> impl Iterator<Item = (usiz
 fn first_entry_for_text(script: &Script) -> Option<usize> {
     let earlier = &script.steps[..script.displayed_text_index()?];
     let previous_text = earlier.iter().rposition(Step::is_text)?;
-    Some(script.results.get(previous_text)?.after)
+    Some(script.playback.results.get(previous_text)?.after)
 }
 
 /// The newest entry that says more than the rest of the screen, unless a command or a failure has come after it.
@@ -110,11 +110,11 @@ fn latest_news<'a>(situation: &Situation, model: LabModel<'a>, view: &View) -> O
 /// Whether an entry is about what the lesson does or intends, which its texts explain. What the learner does is news, and
 /// so is a command that the lab runs in their place.
 fn is_planned(number: usize, entry: &JournalEntry, script: &Script, model: LabModel) -> bool {
-    let step = script.results.partition_point(|result| result.after <= number);
+    let step = script.playback.results.partition_point(|result| result.after <= number);
     let is_turn = script.steps.get(step).is_some_and(|step| step.by_learner);
     let is_task_open = script.has_open_task();
     // A task begins with a clean line.
-    if is_task_open && step < script.at {
+    if is_task_open && step < script.playback.at {
         return true;
     }
 
@@ -125,7 +125,7 @@ fn is_planned(number: usize, entry: &JournalEntry, script: &Script, model: LabMo
         (EntryKind::Lesson, _) => true,
         (EntryKind::BurstFinished(_), _) => !is_turn && model.writer.is_burst_from_lesson,
         (kind, _) if is_about_machine(kind) => false,
-        _ => !is_task_open && !script.is_over() && script.deviating_command.is_none(),
+        _ => !is_task_open && !script.is_over() && script.playback.deviating_command.is_none(),
     }
 }
 

@@ -89,7 +89,7 @@ impl PaneAllocator<'_> {
 
         let text_height = lesson::essential_height(body, self.model, self.view);
         let (upper, text) = split_rows(body, body.height.saturating_sub(text_height));
-        let is_reading = matches!(script.progress, StepProgress::Reading(_))
+        let is_reading = matches!(script.playback.progress, StepProgress::Reading(_))
             && !script.is_over()
             && !script.is_text_stale(self.model.shared.now);
         let min_height = if panel.is_diagram() { DIAGRAM.1 } else { TABLE_HEIGHT };

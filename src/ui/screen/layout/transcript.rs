@@ -16,7 +16,8 @@ impl PaneAllocator<'_> {
         let Some(script) = self.model.script() else {
             return false;
         };
-        let is_working = script.has_open_task() && !script.showing_solution && self.view.terminals.is_used_since_text;
+        let is_working =
+            script.has_open_task() && !script.playback.showing_solution && self.view.terminals.is_used_since_text;
         !script.shown_transcript().is_empty() && !is_working && !self.shows_recipe()
     }
 
