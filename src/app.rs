@@ -7,13 +7,14 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::FromArgMatches as _;
-use cmd::homework::{AutomaticHandIns, OpenHandIn};
-use cmd::{
-    chaos, check, class, clean, course, doctor, eject, exam, export, list, man, notes, price, replay, run, send, testdb,
-};
+use class::notes;
+use class::share::Classroom;
+use cmd::{check, clean, course, doctor, export, list, man, price, replay, run, send};
 use color_eyre::eyre::{Result, WrapErr as _, eyre};
+use exam::testdb;
 use futures_util::FutureExt as _;
 use headless::RunMode;
+use homework::{AutomaticHandIns, OpenHandIn};
 use lab_spec::{LabSpec, Purpose};
 use lesson_file::FileFollower;
 use recorder::Recorder;
@@ -34,17 +35,20 @@ use replab_scenario::{Edition, LoadError};
 use replab_ui::input::keys::{self, QuitMode};
 use session::LabSession;
 use setup::RuntimeInfo;
-use share::Classroom;
 use signals::ShutdownSignal;
 use terminal::tty;
 use tokio_util::task::TaskTracker;
 
 use crate::cli::{Cli, CliCommand, EarlyExit, GlobalOptions, ImageCommand, UpArgs, UsageError, exit};
 
-pub mod cmd;
-mod examiner;
+pub mod chaos;
+mod class;
+mod cmd;
+mod eject;
+pub(crate) mod exam;
 mod files;
 pub mod headless;
+pub(crate) mod homework;
 mod lab_spec;
 mod lesson_file;
 pub mod page;
@@ -56,10 +60,8 @@ mod progress;
 pub mod recorder;
 mod reports;
 pub mod sandboxes;
-mod schema;
 pub mod session;
 mod setup;
-mod share;
 pub mod signals;
 mod socket;
 mod socket_client;
@@ -179,7 +181,7 @@ async fn run(cli: Cli) -> Result<u8> {
             } else if !mode.headless {
                 edition.seed = lab_spec::draw_seed(common, &lesson, homework.name.as_deref())?;
             }
-            cmd::homework::play(common, &lesson, edition, &mode, homework).await
+            homework::play(common, &lesson, edition, &mode, homework).await
         }
         CliCommand::Class {
             lessons,
@@ -212,8 +214,8 @@ async fn run(cli: Cli) -> Result<u8> {
             };
             replay::run(common, recording, &mode).await
         }
-        CliCommand::StudentCopy(args) => cmd::homework::write_student_copy(common, &args),
-        CliCommand::Grade(args) => cmd::grade::run(common, &args),
+        CliCommand::StudentCopy(args) => homework::write_student_copy(common, &args),
+        CliCommand::Grade(args) => homework::grade::run(common, &args),
         CliCommand::Export(args) => export::run(common, &args).await,
         CliCommand::Price { standbys, topology } => {
             price::run(common, resolve_topology(topology.as_deref(), standbys)?).await

@@ -9,32 +9,28 @@ use replab_data::nodes::topology::MAX_STANDBYS;
 use replab_data::sync_rule::SyncRule;
 use values::{parse_duration, parse_report_path};
 
-mod chaos;
 mod clean;
 mod errors;
-mod exam;
 pub mod exit;
 mod export;
 mod global_options;
 mod help;
-mod homework;
 pub mod output_file;
 pub(crate) mod output_format;
 mod shell;
-mod testdb;
 mod up;
-mod values;
+pub(crate) mod values;
 
-pub use chaos::ChaosArgs;
+pub use crate::app::chaos::args::ChaosArgs;
+pub use crate::app::exam::args::{ExamArgs, ExamLimits};
+pub use crate::app::exam::testdb::args::TestdbArgs;
+pub use crate::app::homework::args::{GradeArgs, GradesFormat, HandInArgs, StudentCopyArgs, parse_student_name};
 pub use clean::CleanArgs;
 pub use errors::{EarlyExit, UsageError};
-pub use exam::{ExamArgs, ExamLimits};
 pub use export::ExportArgs;
 pub use global_options::{GlobalOptions, RelaysChoice, RuntimeChoice, ThemeChoice};
 pub use help::{build_clap_command, lab_commands_help, refuse_unused_options};
-pub use homework::{GradeArgs, GradesFormat, HandInArgs, StudentCopyArgs, parse_student_name};
 pub use shell::ShellArgs;
-pub use testdb::TestdbArgs;
 pub use up::UpArgs;
 
 /// A replication lab in a terminal: start, break and repair real PostgreSQL.

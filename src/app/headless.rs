@@ -19,9 +19,9 @@ use replab_report::Report;
 use replab_ui::class::Schedule;
 use replab_ui::class::agenda::Agenda;
 
+use crate::app::class::share::Classroom;
 use crate::app::print::{journal_line, print, print_message, print_or_exit};
 use crate::app::session::LabSession;
-use crate::app::share::Classroom;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::cli::{EarlyExit, GlobalOptions, exit};
 

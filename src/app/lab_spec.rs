@@ -14,9 +14,10 @@ use replab_runtime::dumps;
 use replab_runtime::hash::{FNV_BASIS, fnv};
 use replab_scenario::{Edition, LoadError, SHIPPED, Scenario};
 
-use crate::app::cmd::homework::AutomaticHandIns;
-use crate::app::cmd::{chaos, exam, testdb};
+use crate::app::chaos;
+use crate::app::exam::{self, testdb};
 use crate::app::headless::RunMode;
+use crate::app::homework::AutomaticHandIns;
 use crate::app::lesson_file::LessonFile;
 use crate::app::recorder::RecordingTarget;
 use crate::app::setup::{RuntimeInfo, RuntimeNeeds};

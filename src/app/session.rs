@@ -34,11 +34,13 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::DropGuard;
 
-use crate::app::cmd::{eject, run, testdb};
-use crate::app::examiner::{LabHandle, shop};
+use crate::app::class::share::{Classroom, seat};
+use crate::app::cmd::run;
+use crate::app::eject;
+use crate::app::exam::examiner::{LabHandle, shop};
+use crate::app::exam::testdb;
 use crate::app::print;
 use crate::app::recorder::Recorder;
-use crate::app::share::{Classroom, seat};
 use crate::app::socket::{CommandSocket, PendingRequest, Reply, SocketAction, consent, open_requested_shell};
 use crate::app::text_screens::TextScreens;
 

@@ -5,10 +5,10 @@ use replab_data::tone::Tone;
 use replab_ui::start_menu::MenuTarget;
 
 use self::recordings::Substitute;
+use super::class::share::Classroom;
 use super::cmd::{clean, replay};
 use super::headless::RunMode;
 use super::lab_spec::LabSpec;
-use super::share::Classroom;
 use super::{LabOutcome, NextScreen, open_labs_in_sequence, sandboxes, setup, signals, terminal};
 use crate::cli::{CleanArgs, EarlyExit, GlobalOptions, exit};
 

@@ -31,15 +31,15 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::idle::IdleTimer;
 use self::screen::Screen;
-use crate::app::cmd::homework::describe_attempt_rule;
+use crate::app::class::share::default_route_ip;
 use crate::app::headless::RunMode;
+use crate::app::homework::describe_attempt_rule;
 use crate::app::lesson_file::{FileFollower, Saved};
 use crate::app::playhead::Playhead;
 use crate::app::progress::{ProgressTracker, bookmark_to_resume};
 use crate::app::recorder::Recorder;
 use crate::app::sandboxes;
 use crate::app::session::{LabSession, Projector};
-use crate::app::share::default_route_ip;
 use crate::app::signals::ShutdownSignal;
 use crate::cli::GlobalOptions;
 

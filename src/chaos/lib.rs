@@ -10,6 +10,7 @@ pub mod kinds;
 pub mod patroni;
 pub mod primaries;
 pub mod repair;
+pub mod report;
 pub mod scenario;
 mod steps;
 

@@ -43,7 +43,7 @@ impl OutputFormat {
     }
 
     /// Validates the path that another parser has accepted, whose own errors are more urgent.
-    pub(super) fn after(
+    pub(crate) fn after(
         self,
         parser: impl TypedValueParser<Value = PathBuf>,
     ) -> impl TypedValueParser<Value = PathBuf> {

@@ -14,7 +14,7 @@ use rustix::fs::{Access, access};
 use super::output_file::{self, FileKind};
 use super::output_format::OutputFormat;
 
-pub(super) fn parse_setting_assignment(text: &str) -> Result<(String, String), String> {
+pub(crate) fn parse_setting_assignment(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("write a setting as NAME=VALUE")?;
     if is_setting_name(name) {
         Ok((name.to_ascii_lowercase(), value.to_owned()))
@@ -23,7 +23,7 @@ pub(super) fn parse_setting_assignment(text: &str) -> Result<(String, String), S
     }
 }
 
-pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     parse_micros(text)
         .map(Duration::from_micros)
         .filter(|d| (Duration::from_secs(1)..=Duration::from_hours(24)).contains(d))
@@ -31,25 +31,25 @@ pub(super) fn parse_duration(text: &str) -> Result<Duration, String> {
 }
 
 /// A report file, checked now because it is written later.
-pub(super) fn parse_report_path(text: &str) -> Result<PathBuf, String> {
+pub(crate) fn parse_report_path(text: &str) -> Result<PathBuf, String> {
     replab_report::parse_path(text)?;
     parse_output_path(text)
 }
 
 /// A writable file for a report or for grades, which must not replace a recording or a lesson.
-pub(super) fn parse_output_path(text: &str) -> Result<PathBuf, String> {
+pub(crate) fn parse_output_path(text: &str) -> Result<PathBuf, String> {
     let path = parse_writable_path(text)?;
     output_file::check(&path, FileKind::Other).map_err(|why| why.to_string())?;
     Ok(path)
 }
 
-pub(super) fn recording_path_parser() -> impl TypedValueParser<Value = PathBuf> {
+pub(crate) fn recording_path_parser() -> impl TypedValueParser<Value = PathBuf> {
     let replaceable = |path: PathBuf| output_file::check(&path, FileKind::Recording).map(|()| path);
     OutputFormat::RECORDING.after(PathBufValueParser::new().try_map(replaceable))
 }
 
 /// A file that can be written later: its directory exists and is writable by this user.
-pub(super) fn parse_writable_path(text: &str) -> Result<PathBuf, String> {
+pub(crate) fn parse_writable_path(text: &str) -> Result<PathBuf, String> {
     let path = PathBuf::from(text);
     let dir = path
         .parent()
@@ -66,14 +66,14 @@ pub(super) fn parse_writable_path(text: &str) -> Result<PathBuf, String> {
 }
 
 /// Parses a time since the lab started, such as `12.5s`, or `00:12` as the clock shows it.
-pub(super) fn parse_recording_position(text: &str) -> Result<Stamp, String> {
+pub(crate) fn parse_recording_position(text: &str) -> Result<Stamp, String> {
     parse_micros(text)
         .map(Stamp)
         .or_else(|| parse_lab_time(text))
         .ok_or_else(|| "a time since the lab started, for example 01:03, 12.5s or 1m3s".to_owned())
 }
 
-pub(super) fn parse_columns_and_rows(text: &str) -> Result<(u16, u16), String> {
+pub(crate) fn parse_columns_and_rows(text: &str) -> Result<(u16, u16), String> {
     let parsed = text
         .split_once('x')
         .and_then(|(columns, rows)| Some((columns.parse().ok()?, rows.parse().ok()?)));
@@ -82,18 +82,18 @@ pub(super) fn parse_columns_and_rows(text: &str) -> Result<(u16, u16), String> {
         .ok_or_else(|| "columns and rows from 50x12 to 500x200, for example 100x30".to_owned())
 }
 
-pub(super) fn fault_kind_parser() -> impl TypedValueParser<Value = &'static ChaosFaultKind> {
+pub(crate) fn fault_kind_parser() -> impl TypedValueParser<Value = &'static ChaosFaultKind> {
     let all = KINDS.iter().map(|k| PossibleValue::new(k.name).help(k.help));
     PossibleValuesParser::new(all)
         .try_map(|name| ChaosFaultKind::find_by_name(&name).ok_or("there is no such kind of fault"))
 }
 
-pub(super) fn parse_byte_size(text: &str) -> Result<u64, String> {
+pub(crate) fn parse_byte_size(text: &str) -> Result<u64, String> {
     replab_lesson::condition::parse_size_bytes(text).map_err(|e| format!("{e}, for example 2GB, or 0"))
 }
 
 /// The number of etcd members.
-pub(super) fn parse_etcd_members(text: &str) -> Result<u8, String> {
+pub(crate) fn parse_etcd_members(text: &str) -> Result<u8, String> {
     PatroniPlan::validate_etcd_members(text.parse().unwrap_or_default())
 }
 

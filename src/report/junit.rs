@@ -4,9 +4,9 @@
 use replab_lab::Lab;
 
 use super::Report;
-use super::chaos::ChaosReport;
 use super::markup::{Attribute, Markup};
 use super::sections::format_stamp;
+use replab_chaos::report::ChaosReport;
 
 pub enum TestStatus {
     Passed,

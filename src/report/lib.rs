@@ -2,9 +2,7 @@
 //! added to.
 
 pub mod archive;
-pub mod chaos;
 mod chart;
-pub mod eject;
 mod format;
 mod from_lab;
 pub mod html;
@@ -118,7 +116,7 @@ pub struct Report {
     pub measured: Vec<ComparisonTable>,
     /// Set only by `replab chaos`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub chaos: Option<chaos::ChaosReport>,
+    pub chaos: Option<replab_chaos::report::ChaosReport>,
     /// The group of this report; none if the lab has only one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,

@@ -16,11 +16,11 @@ use replab_data::{NodeName, Stamp};
 use replab_lab::{Lab, LabModel};
 use replab_lesson::script::{Script, Step, StepKind};
 
-use crate::chaos::{ChaosReport, RoundReport};
 use crate::learner::LearnerReport;
 use crate::{
     FaultReport, HandoverReport, NodeReport, RejoinReport, Report, SideReport, StepReport, TimelineReport, archive,
 };
+use replab_chaos::report::{ChaosReport, RoundReport};
 
 const LOG_LINES: usize = 20;
 

@@ -8,8 +8,8 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use replab_chaos::report::RoundReport;
 use replab_report::Report;
-use replab_report::chaos::RoundReport;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::env::{Backend, TestEnv};
@@ -142,7 +142,7 @@ fn seeds_pass(backend: Backend, seeds: &[&str]) {
             .rounds
             .iter()
             .flat_map(|r| &r.actions)
-            .filter(|a| a.outcome == replab_report::chaos::ActionOutcome::Done)
+            .filter(|a| a.outcome == replab_chaos::report::ActionOutcome::Done)
             .count();
         assert!(done >= 1, "{}", printed.out);
         assert!(

@@ -2,6 +2,7 @@
 
 use insta::assert_snapshot;
 use proptest::prelude::*;
+use replab_chaos::report::{ActionReport, ChaosReport, RoundReport};
 use replab_cluster::LogEntry;
 use replab_cluster::fault_log::FaultSpan;
 use replab_cluster::journal::Actor;
@@ -14,7 +15,6 @@ use replab_exam::report::render_exam_report;
 use replab_exam::{ExamReport, TrialReport};
 use replab_lab::Lab;
 use replab_lesson::script::{QuizQuestion, Script, ScriptFile, Step, StepKind, StepResult};
-use replab_report::chaos::{ActionReport, ChaosReport, RoundReport};
 use replab_report::{EXTENSIONS, Report, ReportFormat};
 use roxmltree::{Document, Node, ParsingOptions};
 
@@ -332,7 +332,7 @@ fn failed_chaos_round_is_in_every_format() {
         at_ms: 2_000,
         command: "kill p".into(),
         ms: 30,
-        outcome: replab_report::chaos::ActionOutcome::Done,
+        outcome: replab_chaos::report::ActionOutcome::Done,
         why: None,
     };
 

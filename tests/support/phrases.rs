@@ -47,7 +47,7 @@ phrases! {
     "scenarios/01-first-steps.toml" {
         FIRST_LESSON = "First steps";
     }
-    "src/app/cmd/notes.rs" {
+    "src/app/class/notes.rs" {
         NO_LESSON_IN_PLAIN_NOTES = "no lesson is playing";
         LAB_ENDED = "lab {} has ended";
     }

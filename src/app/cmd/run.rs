@@ -17,8 +17,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
+use crate::app::exam::schema::SchemaError;
 use crate::app::print::{print, print_error, print_json, print_message};
-use crate::app::schema::SchemaError;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::app::socket::Reply;
 use crate::app::socket_client;
@@ -78,7 +78,7 @@ pub(crate) fn libpq_env_variables(
 }
 
 /// The name of the variable with this endpoint's address.
-pub(super) fn address_variable(endpoint: &Endpoint) -> String {
+pub(crate) fn address_variable(endpoint: &Endpoint) -> String {
     match endpoint {
         Endpoint::Primary => "REPLAB_PRIMARY".to_owned(),
         Endpoint::Standby => "REPLAB_STANDBY".to_owned(),
@@ -153,7 +153,7 @@ pub(crate) async fn run(common: &GlobalOptions, lab: Option<&str>, argv: &[Strin
 
 /// Runs the command once the lab is ready for it. Resolves to its exit code, to that of a failed preparation, or to
 /// that of an earlier signal.
-pub(super) fn run_when_prepared(
+pub(crate) fn run_when_prepared(
     prepared: BoxFuture<'static, Result<Command>>,
     mut signals: ShutdownSignal,
 ) -> ShutdownSignal {

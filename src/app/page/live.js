@@ -1,4 +1,4 @@
-// Starts the player with the events of the running lab (src/app/share/broadcast.rs), and sends this viewer's votes back.
+// Starts the player with the events of the running lab (src/app/class/share/broadcast.rs), and sends this viewer's votes back.
 (() => {
   const SILENCE_MS = 7000;
   const base = "/" + location.pathname.split("/")[1];

@@ -6,7 +6,7 @@ use replab_data::tone::Tone;
 use replab_ui::next_lesson::NextLesson;
 use replab_ui::start_menu::{MenuEntry, MenuTarget, StartMenu};
 
-use crate::app::share::{Classroom, JoinedClass};
+use crate::app::class::share::{Classroom, JoinedClass};
 use crate::cli::GlobalOptions;
 
 /// Does nothing without `--join`. Fails if the course can't be read.

@@ -9,7 +9,7 @@ use replab_ui::start_menu::{MenuEntry, MenuTarget, Page, StartMenu};
 use super::lessons::CourseStatus;
 use super::{points, recordings};
 use crate::app::cmd::doctor;
-use crate::app::cmd::homework::AutomaticHandIns;
+use crate::app::homework::AutomaticHandIns;
 use crate::app::setup::tools::ToolGaps;
 use crate::app::{progress, sandboxes};
 use crate::cli::GlobalOptions;

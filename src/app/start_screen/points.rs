@@ -8,8 +8,8 @@ use replab_scenario::Scenario;
 use replab_scenario::course::Course;
 use replab_ui::start_menu::MenuEntry;
 
-use crate::app::cmd::grade::own_points;
-use crate::app::cmd::homework::AutomaticHandIns;
+use crate::app::homework::AutomaticHandIns;
+use crate::app::homework::grade::own_points;
 
 /// Adds the points to the entries, which are in the course's order. Returns a sentence with the total.
 pub(super) fn add_points(

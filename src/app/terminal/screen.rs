@@ -21,7 +21,7 @@ use replab_ui::input::keys::{self, Intent, Key, KeyInput};
 use replab_ui::panels::terminal::Program;
 use replab_ui::{ColourMode, Glyphs, Shade, Theme, View};
 
-use crate::app::cmd::eject;
+use crate::app::eject;
 use crate::app::panics;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::app::terminal::background;

@@ -49,8 +49,8 @@ pub struct OracleStats {
 /// Plays this many rounds; None where the backend is not there.
 pub async fn play(backend: Backend, seed: u64, rounds: u32) -> Option<OracleStats> {
     let shape = (
-        replab::app::cmd::chaos::chaos_topology(STANDBYS),
-        replab::app::cmd::chaos::paused_writer_plan(),
+        replab::app::chaos::chaos_topology(STANDBYS),
+        replab::app::chaos::paused_writer_plan(),
     );
     Some(match backend {
         Backend::Process => on(Harness::of_processes(shape.0, shape.1).await?, seed, rounds).await,

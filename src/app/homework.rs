@@ -19,7 +19,9 @@ use crate::app::print::{print, print_message};
 use crate::app::{files, open_lab_then_start_screen};
 use crate::cli::{GlobalOptions, HandInArgs, StudentCopyArgs, UsageError, exit};
 
+pub(crate) mod args;
 mod automatic;
+pub(super) mod grade;
 mod hand_in_file;
 
 pub(in crate::app) use automatic::{AutomaticHandIns, OpenHandIn};

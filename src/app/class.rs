@@ -1,5 +1,8 @@
 //! `replab class`: plays lessons in the order and on the schedule that the teacher chose.
 
+pub(super) mod notes;
+pub(super) mod share;
+
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 

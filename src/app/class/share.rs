@@ -21,14 +21,14 @@ use server::ShareServer;
 
 use crate::app::text_screens::TextScreens;
 use crate::cli::GlobalOptions;
-pub(super) use pair::JoinedClass;
+pub(crate) use pair::JoinedClass;
 
 mod audience;
 mod broadcast;
 mod events;
 mod identity;
 mod pair;
-pub(super) mod seat;
+pub(crate) mod seat;
 mod server;
 
 /// The sharing state. Clones refer to the same classroom, so the address and access code persist across labs.
@@ -77,7 +77,7 @@ impl Classroom {
     }
 
     /// What the teacher last said about the class. None unless one has been joined.
-    pub(super) fn joined_class(&self, course: &Course) -> Option<JoinedClass> {
+    pub(crate) fn joined_class(&self, course: &Course) -> Option<JoinedClass> {
         Some(lock_ignoring_poison(&self.0).pair.as_ref()?.joined_class(course))
     }
 
@@ -195,7 +195,7 @@ impl Classroom {
 
 /// This machine's address on its default route, to suggest. Connecting a UDP socket only asks the routing table, and
 /// sends nothing.
-pub(super) fn default_route_ip() -> IpAddr {
+pub(crate) fn default_route_ip() -> IpAddr {
     let routed = || {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
         socket.connect((Ipv4Addr::new(203, 0, 113, 1), 9))?;

@@ -127,7 +127,7 @@ impl RoundReport {
 
 impl ChaosReport {
     /// The rounds, each with its failure. Only the last round has one: that of the run.
-    pub(super) fn rounds_with_failure(&self) -> impl Iterator<Item = (&RoundReport, Option<&str>)> {
+    pub fn rounds_with_failure(&self) -> impl Iterator<Item = (&RoundReport, Option<&str>)> {
         self.rounds.iter().enumerate().map(|(index, round)| {
             let is_last = index + 1 == self.rounds.len();
             let failure = if is_last { self.failure.as_deref() } else { None };

@@ -45,7 +45,7 @@ pub(super) struct PairReporter {
 }
 
 /// A class, as a pair's start screen shows it.
-pub(in crate::app) struct JoinedClass {
+pub(crate) struct JoinedClass {
     /// The pair's number in the teacher's list.
     pub number: usize,
     /// Whether the last report has reached the teacher.

@@ -39,7 +39,7 @@ const ENDS_EARLY: [&str; 4] = [
 /// A file that has been validated, and can be loaded into a running lab. It is read again for that, and never held in
 /// memory.
 #[derive(Debug)]
-pub(super) struct Schema {
+pub(crate) struct Schema {
     path: PathBuf,
     form: Form,
 }
@@ -53,7 +53,7 @@ enum Form {
 
 /// Why a schema isn't loaded.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SchemaError {
+pub(crate) enum SchemaError {
     /// The file is the cause.
     #[error("{0}")]
     File(String),
@@ -63,7 +63,7 @@ pub(super) enum SchemaError {
 }
 
 impl SchemaError {
-    pub(super) fn exit_code(&self) -> u8 {
+    pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::File(_) => exit::USAGE,
             Self::Lab(_) => exit::ENGINE,
@@ -73,7 +73,7 @@ impl SchemaError {
 
 /// A database of a running lab.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Target<'a> {
+pub(crate) struct Target<'a> {
     pub lab: &'a str,
     /// The servers' version, such as "15.18".
     pub version: &'a str,
@@ -97,7 +97,7 @@ struct ProgramOutput {
 impl Schema {
     /// Reads the file and those that it includes, so that an error is reported before any server starts. Prints
     /// a warning for each that is empty or may be incomplete.
-    pub(super) fn read(path: &Path) -> color_eyre::Result<Self> {
+    pub(crate) fn read(path: &Path) -> color_eyre::Result<Self> {
         let unreadable = |error| UsageError(input::describe_read_error(path, &error));
         let form = match input::open(path).map_err(unreadable)? {
             Content::Sql(lines) => {
@@ -123,7 +123,7 @@ impl Schema {
 
     /// Loads it as the superuser `postgres`, up to its first error. Roles that it names but doesn't create are created
     /// first.
-    pub(super) async fn load(&self, target: Target<'_>) -> Result<(), SchemaError> {
+    pub(crate) async fn load(&self, target: Target<'_>) -> Result<(), SchemaError> {
         let file = self.path.display();
         let (script, mut argv) = match &self.form {
             Form::Script(script) => (script.clone(), Vec::new()),
@@ -188,7 +188,7 @@ impl Schema {
 
     /// Loads it into the lab's database on each primary, for the exam's role. Several primaries replicate its tables to
     /// each other.
-    pub(super) async fn load_for_exam(
+    pub(crate) async fn load_for_exam(
         &self,
         lab: &str,
         version: &str,

@@ -8,8 +8,8 @@ use replab_ui::class::notes::Notes;
 use replab_ui::input::keys::{Key, KeyInput};
 use tokio::time::interval;
 
+use crate::app::class::share::seat;
 use crate::app::print::{print, print_or_exit};
-use crate::app::share::seat;
 use crate::app::signals::{self, ShutdownSignal};
 use crate::app::socket::{self, RequestBody};
 use crate::app::socket_client::{self, LabConnection};

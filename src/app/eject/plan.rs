@@ -21,7 +21,7 @@ const ARCHIVE_COMMAND: &str =
 
 /// A file to write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EjectedFile {
+pub(super) struct EjectedFile {
     /// Its path in the output directory.
     pub path: String,
     pub text: String,
@@ -31,7 +31,7 @@ pub struct EjectedFile {
 
 /// The input from which the files are generated.
 #[derive(Clone, Copy, Debug)]
-pub struct EjectPlan<'a> {
+pub(super) struct EjectPlan<'a> {
     /// The cluster, its rules and the settings of single nodes.
     pub cluster: &'a ClusterSnapshot,
     /// The project's name in Docker Compose. Another cluster needs another one: its volumes have other passwords.
@@ -74,7 +74,7 @@ impl EjectPlan<'_> {
         PORT + self.topology().nodes.len()
     }
 
-    pub fn files(&self) -> Vec<EjectedFile> {
+    pub(super) fn files(&self) -> Vec<EjectedFile> {
         let file = |path: &str, mode, text: String| EjectedFile {
             path: path.to_owned(),
             text,
@@ -90,9 +90,21 @@ impl EjectPlan<'_> {
         let mut files = vec![
             file("compose.yaml", 0o644, self.render_compose_file()),
             file(".env", 0o600, secrets),
-            file("primary.sh", 0o755, include_str!("assets/eject/primary.sh").to_owned()),
-            file("start.sh", 0o755, include_str!("assets/eject/start.sh").to_owned()),
-            file("health.sh", 0o755, include_str!("assets/eject/health.sh").to_owned()),
+            file(
+                "primary.sh",
+                0o755,
+                include_str!("../../../assets/eject/primary.sh").to_owned(),
+            ),
+            file(
+                "start.sh",
+                0o755,
+                include_str!("../../../assets/eject/start.sh").to_owned(),
+            ),
+            file(
+                "health.sh",
+                0o755,
+                include_str!("../../../assets/eject/health.sh").to_owned(),
+            ),
             file("README.md", 0o644, self.render_readme()),
         ];
 
@@ -112,7 +124,7 @@ impl EjectPlan<'_> {
             files.push(file(
                 "restore.sh",
                 0o755,
-                include_str!("assets/eject/restore.sh").to_owned(),
+                include_str!("../../../assets/eject/restore.sh").to_owned(),
             ));
         }
         files
@@ -259,7 +271,7 @@ impl EjectPlan<'_> {
             subscriptions += &format!("  $1 {from} {to} {origin}\n");
         }
 
-        include_str!("assets/eject/subscribe.sh")
+        include_str!("../../../assets/eject/subscribe.sh")
             .replace("{groups}", &groups.join(" "))
             .replace("{subscriptions}", &subscriptions)
     }

@@ -8,8 +8,8 @@ use replab_data::text::is_terminal_control_char;
 use replab_homework::is_placeholder_name;
 use replab_scenario::course::AttemptRule;
 
-use super::output_format::OutputFormat;
-use super::values::{parse_output_path, parse_writable_path};
+use crate::cli::output_format::OutputFormat;
+use crate::cli::values::{parse_output_path, parse_writable_path};
 
 const MAX_NAME_CHARS: usize = 100;
 

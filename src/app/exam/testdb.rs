@@ -1,5 +1,7 @@
 //! `replab testdb`: a temporary cluster for a test suite, with an empty database and its superuser.
 
+pub(crate) mod args;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,10 +14,10 @@ use replab_data::text::joined;
 use replab_drive::{Context, Endpoint};
 use replab_pg::sql::application::{SUPERUSER, TEST_DATABASE};
 
-use super::run::{self, environment};
+use crate::app::cmd::run::{self, environment};
+use crate::app::exam::schema::{Schema, SchemaError, Target};
 use crate::app::headless::RunMode;
 use crate::app::print::print_message;
-use crate::app::schema::{Schema, SchemaError, Target};
 use crate::app::setup::RuntimeInfo;
 use crate::app::signals::ShutdownSignal;
 use crate::app::socket_client::LAB_VARIABLE;
@@ -86,7 +88,7 @@ fn describe_unmet_rule(settings: &[(String, String)], topology: &Topology) -> Op
 impl TestRun {
     /// Loads the schema and runs the command. Resolves to its exit code, or to that of a signal received before it
     /// started.
-    pub(crate) fn start(
+    pub(in crate::app) fn start(
         self,
         lab: Arc<Context>,
         info: &RuntimeInfo,

@@ -51,7 +51,7 @@ impl EjectPlan<'_> {
         } else {
             ("", "")
         };
-        let text = include_str!("../assets/eject/failover.md")
+        let text = include_str!("../../../../assets/eject/failover.md")
             .replace("{subscriptions_note}", subscriptions_note)
             .replace("{repair_step}", repair_step)
             .replace("{archive_note}", archive_note)
@@ -75,7 +75,7 @@ impl EjectPlan<'_> {
             .find(|name| nodes.iter().all(|node| node.name.as_str() != name))?;
         let service = self.render_service(&name, Some(primary), primary, self.restored_copy_port() + 1);
 
-        let text = include_str!("../assets/eject/add-standby.md")
+        let text = include_str!("../../../../assets/eject/add-standby.md")
             .replace("{name}", &name)
             .replace("{service}", &service);
         Some(text)
@@ -116,7 +116,7 @@ impl EjectPlan<'_> {
             text += "    sh subscribe.sh             # once: the primaries get each other's writes\n";
         }
 
-        text += include_str!("../assets/eject/first-steps.md");
+        text += include_str!("../../../../assets/eject/first-steps.md");
         for (number, node) in self.topology().nodes.iter().enumerate() {
             let follows = node.upstream.as_ref().map_or("none (primary)", |name| name.as_str());
             text += &format!("| {} | {} | {follows} |\n", node.name, PORT + number);
@@ -138,18 +138,18 @@ impl EjectPlan<'_> {
             );
         }
 
-        text += include_str!("../assets/eject/settings.md");
+        text += include_str!("../../../../assets/eject/settings.md");
         text.extend(self.add_standby_instructions());
         text.extend(self.failover_instructions());
-        text += include_str!("../assets/eject/trouble.md");
+        text += include_str!("../../../../assets/eject/trouble.md");
         if self.has_subscriptions() {
-            text += include_str!("../assets/eject/subscriptions.md");
+            text += include_str!("../../../../assets/eject/subscriptions.md");
             text += &self.add_table_instructions();
         }
 
         if self.has_archive() {
             let port = self.restored_copy_port().to_string();
-            text += &include_str!("../assets/eject/archive.md").replace("{port}", &port);
+            text += &include_str!("../../../../assets/eject/archive.md").replace("{port}", &port);
         }
         text.replace("{primary}", first)
     }

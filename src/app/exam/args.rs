@@ -7,7 +7,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{ArgAction, Args};
 use replab_data::work::exam::{TRIALS, Trial};
 
-use super::values::{parse_duration, parse_report_path};
+use crate::cli::values::{parse_duration, parse_report_path};
 
 /// The application, trials and cluster of an exam.
 #[derive(Args, Clone, Debug)]

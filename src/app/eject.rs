@@ -1,5 +1,7 @@
 //! `replab eject`, and `eject` in a running lab: writes a cluster as plain files that run without replab.
 
+mod plan;
+
 use std::collections::BTreeMap;
 use std::fs::Permissions;
 use std::io::Write as _;
@@ -14,8 +16,8 @@ use replab_data::text::{is_setting_name, shell_quote_if_needed};
 use replab_data::{POSTGRES, escape_control_chars};
 use replab_lab::Lab;
 use replab_pg::{Secret, versions};
-use replab_report::eject::{EjectPlan, EjectedFile};
 
+use self::plan::{EjectPlan, EjectedFile};
 use crate::app::print::print;
 use crate::cli::{GlobalOptions, UsageError, exit};
 

@@ -1,5 +1,10 @@
 //! `replab exam`: opens a lab for a program, prints the result of each trial, and writes the reports.
 
+pub(crate) mod args;
+pub(super) mod examiner;
+pub(super) mod schema;
+pub(crate) mod testdb;
+
 use std::io;
 
 use color_eyre::eyre::{Result, WrapErr as _};
@@ -11,10 +16,10 @@ use replab_report::ReportFormat;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::app::examiner::{self, ExamOptions, LabHandle};
+use self::examiner::{ExamOptions, LabHandle};
+use self::schema::Schema;
 use crate::app::headless::RunMode;
 use crate::app::print::{print, print_message};
-use crate::app::schema::Schema;
 use crate::app::signals::ShutdownSignal;
 use crate::app::{LabSpec, Purpose, is_interactive_terminal, open_and_run_lab, paths, reports, resolve_topology};
 use crate::cli::{ExamArgs, GlobalOptions, exit};

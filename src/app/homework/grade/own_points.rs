@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use super::files::find_files;
 use super::grade_file_catching_panics;
+use crate::app::class::share::seat;
 use crate::app::paths;
-use crate::app::share::seat;
 
 const CACHE_FILE: &str = "points.json";
 const VERSION: &str = env!("CARGO_PKG_VERSION");

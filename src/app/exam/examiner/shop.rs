@@ -21,7 +21,7 @@ use crate::app::cmd::run::node_variable;
 use crate::app::setup;
 use crate::cli::ExamLimits;
 
-const SCRIPT: &str = include_str!("../../../assets/exam/shop.sh");
+const SCRIPT: &str = include_str!("../../../../assets/exam/shop.sh");
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 /// Short, because a learner waits.
 const LIMITS: ExamLimits = ExamLimits {

@@ -5,10 +5,13 @@
 //! the faults left. A scenario can't express that, so `ChaosRun` issues these commands itself. With several primaries,
 //! and under Patroni, all steps are known upfront and run as a scenario.
 
+pub(crate) mod args;
+
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use color_eyre::eyre::Result;
+use replab_chaos::report::{ActionOutcome, ActionReport, ChaosReport, RoundReport};
 use replab_chaos::scenario::{COMMAND_TIMEOUT_MS, CommandLog};
 use replab_chaos::{Chaos, NodeRoles, invariants, patroni, primaries, repair, with_chaos_settings};
 use replab_cluster::command::{Command, CommandOrigin, HandoverCommand, RuleCommand, WorkloadCommand};
@@ -22,7 +25,6 @@ use replab_data::work::write_ids::count_ids;
 use replab_data::work::writer::{Rate, WriterPlan};
 use replab_lab::LabModel;
 use replab_report::Report;
-use replab_report::chaos::{ActionOutcome, ActionReport, ChaosReport, RoundReport};
 
 use crate::app::headless::RunMode;
 use crate::app::print::{self, print_message};

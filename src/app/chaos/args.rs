@@ -7,8 +7,8 @@ use clap::Args;
 use replab_chaos::kinds::ChaosFaultKind;
 use replab_data::nodes::topology::MAX_STANDBYS;
 
-use super::output_format::OutputFormat;
-use super::values::{fault_kind_parser, parse_duration, parse_report_path, parse_writable_path};
+use crate::cli::output_format::OutputFormat;
+use crate::cli::values::{fault_kind_parser, parse_duration, parse_report_path, parse_writable_path};
 
 /// The arguments of `replab chaos`.
 #[derive(Args, Clone, Debug)]

@@ -23,7 +23,7 @@ use tokio::time::sleep;
 use trials::TrialRoles;
 
 use crate::app::cmd::run::environment;
-use crate::app::schema::{Schema, SchemaError};
+use crate::app::exam::schema::{Schema, SchemaError};
 use crate::cli::{ExamArgs, ExamLimits, exit};
 
 mod addresses;
@@ -32,12 +32,12 @@ mod data;
 mod output;
 mod pooler;
 mod program;
-pub(super) mod shop;
+pub(crate) mod shop;
 mod trials;
 
-pub(super) use cluster::LabHandle;
-pub(super) use data::read_check;
-pub(super) use output::create_output_file;
+pub(crate) use cluster::LabHandle;
+pub(crate) use data::read_check;
+pub(crate) use output::create_output_file;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A program that has started or changed its schema within this time is still in its migrations.
@@ -48,7 +48,7 @@ const WRITE_MORE: &str = "Make the program write more often, or raise --start.";
 
 /// Why an exam can't continue.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ExamAbort {
+pub(crate) enum ExamAbort {
     /// The program can't be examined, or an option of the exam is wrong.
     #[error("{0}")]
     Usage(String),
@@ -58,7 +58,7 @@ pub(super) enum ExamAbort {
 }
 
 impl ExamAbort {
-    pub(super) fn exit_code(&self) -> u8 {
+    pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) => exit::USAGE,
             Self::Lab(_) => exit::ENGINE,
@@ -81,7 +81,7 @@ impl From<SchemaError> for ExamAbort {
     }
 }
 
-pub(super) struct ExamOptions {
+pub(crate) struct ExamOptions {
     pub args: ExamArgs,
     /// The trials, each with the pause before it in milliseconds.
     pub plan: Vec<(Trial, u64)>,
@@ -95,7 +95,7 @@ pub(super) struct ExamOptions {
 
 /// Runs the trials and reports each result. After a failure the program is restarted and the cluster reset, so that
 /// failures don't cascade.
-pub(super) async fn run_all_trials(
+pub(crate) async fn run_all_trials(
     cluster: &LabHandle,
     options: &ExamOptions,
     mut on_result: impl FnMut(TrialReport),
