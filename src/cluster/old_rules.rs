@@ -1,7 +1,7 @@
 //! Where earlier releases decided differently. A recording of format 1 or 2 holds no decisions, so its replay has to make
 //! them again as its own lab did. `recording/migration/rules.rs` turns these rules on, and nothing else does.
 //!
-//! Add one only if `tests/model/pinned.rs` shows that a stored file would lose an operation, a step's end or a point.
+//! Add one only if `tests/model/recording/pinned.rs` shows that a stored file would lose an operation, a step's end or a point.
 
 use serde::{Deserialize, Serialize};
 

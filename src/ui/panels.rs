@@ -4,7 +4,7 @@
 //!
 //! 1. Write a module with a `render` function in `src/ui/panels/`. `src/ui/panels/slots.rs` is a good example. Give
 //!    each line an `Importance`, let `src/ui/widgets/rows.rs` cut them, and return its `Shortfall`, which
-//!    `tests/model/evidence.rs` checks for every lesson.
+//!    `tests/model/course/evidence.rs` checks for every lesson.
 //! 2. In `src/ui/view.rs`, add a `Panel` variant, its `title`, and an entry in `Panel::ALL` before `Lesson`, which must
 //!    stay last. Extend `tab_label` for a shorter tab name, and `is_available` if the panel is conditional.
 //! 3. Declare the module in this file, and add an arm to `draw_panel` in `src/ui/lib.rs`. To give the panel a
@@ -14,7 +14,7 @@
 //!    screen, edit `src/ui/screen/layout/sandbox.rs`.
 //! 5. To let lessons highlight it, add a `ScreenPart` in `src/lesson/script/highlight.rs`, and map it to the
 //!    panel in `src/ui/view.rs`.
-//! 6. Add a snapshot test in `tests/model/screens.rs`, with a model from `tests/support/models/`. It must be readable
+//! 6. Add a snapshot test in `tests/model/ui/screens.rs`, with a model from `tests/support/models/`. It must be readable
 //!    at 80x24.
 
 pub(crate) mod commits;

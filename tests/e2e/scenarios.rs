@@ -1,5 +1,5 @@
 //! Lessons played by the real program on real PostgreSQL: a loss and a rewind in containers, a split as processes.
-//! `tests/model/recorded.rs` plays every lesson again from its recording, and the extended suite plays each of them on
+//! `tests/model/recording/recorded.rs` plays every lesson again from its recording, and the extended suite plays each of them on
 //! real servers.
 
 use replab_report::Report;

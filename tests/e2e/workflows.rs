@@ -88,7 +88,7 @@ fn with_texts_of(today: &ScriptFile, recording: &[u8]) -> (Vec<u8>, Lab) {
     (copy, lab)
 }
 
-/// The positions of the actions and tasks. `tests/model/recorded.rs` asks for a new recording when those change.
+/// The positions of the actions and tasks. `tests/model/recording/recorded.rs` asks for a new recording when those change.
 fn fixed_steps(steps: &[Step]) -> impl Iterator<Item = usize> {
     (0..steps.len()).filter(|&at| !steps[at].is_text() || matches!(steps[at].kind, StepKind::Task(_)))
 }

@@ -2,6 +2,7 @@
 
 mod detours;
 mod disclosure;
+mod drills;
 mod feedback;
 mod goals;
 mod homework;
@@ -12,8 +13,10 @@ mod repair_tests;
 mod resuming;
 mod revisions;
 mod screens;
+mod slow_reader;
 mod sql_answers;
 mod step_ends;
+mod tasks;
 mod texts;
 mod your_turn;
 

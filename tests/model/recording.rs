@@ -2,8 +2,11 @@
 
 mod as_scenario;
 mod decisions;
+mod format_1;
 mod migration;
 mod passwords;
+pub mod pinned;
+mod recorded;
 
 use std::io::Write as _;
 use std::path::Path;

@@ -1,5 +1,7 @@
 //! Finding lesson files, and reading and writing their parts.
 
+mod course_file;
+mod diagnostics;
 mod draft;
 mod due_date;
 mod mistakes;

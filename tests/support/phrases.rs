@@ -279,28 +279,28 @@ phrases! {
     "tests/diagnostics/what-runs.txt" {
         S1_NEEDS_THAW = "s1 is frozen; `thaw s1` first";
     }
-    "tests/model/screens/snapshots/model__screens__shell__lesson_80x24.snap" {
+    "tests/model/ui/screens/snapshots/model__ui__screens__shell__lesson_80x24.snap" {
         FOCUSED_SHELL = "▸Shell on ";
     }
-    "tests/model/screens/snapshots/model__screens__console__two_in_task_80x24.snap" {
+    "tests/model/ui/screens/snapshots/model__ui__screens__console__two_in_task_80x24.snap" {
         FOCUSED_PSQL = "▸psql on ";
     }
-    "tests/model/snapshots/model__patroni__patroni_160x45.snap" {
+    "tests/model/cluster/snapshots/model__cluster__patroni__patroni_160x45.snap" {
         NODES_UP = "nodes are up";
     }
-    "tests/model/snapshots/model__readable__looks_60x20.snap" {
+    "tests/model/ui/snapshots/model__ui__readable__looks_60x20.snap" {
         SPACE_CONTINUES = "Space  continues";
     }
-    "tests/model/snapshots/model__readable__stops_60x20.snap" {
+    "tests/model/ui/snapshots/model__ui__readable__stops_60x20.snap" {
         MORE_LINES = "lines more";
     }
-    "tests/model/snapshots/model__screens__confirm_80x24.snap" {
+    "tests/model/ui/snapshots/model__ui__screens__confirm_80x24.snap" {
         CONFIRM = "y  yes, do it";
     }
-    "tests/model/snapshots/model__screens__lesson_over_80x24.snap" {
+    "tests/model/ui/snapshots/model__ui__screens__lesson_over_80x24.snap" {
         FINISHED = "✔ Finished:";
     }
-    "tests/model/snapshots/model__screens__frozen_80x24.snap" {
+    "tests/model/ui/snapshots/model__ui__screens__frozen_80x24.snap" {
         S1_FROZEN = "❄ s1 frozen";
     }
 }

@@ -13,8 +13,8 @@
 //!    command in `src/drive/link/shell_commands.rs`.
 //! 4. Offer it in `src/ui/windows/link.rs`, and in `offers` in `src/ui/input/bindings.rs`.
 //! 5. If it is silent or adds latency, check where `src/cluster` and `src/control` read the fields `cut` and `slow`.
-//! 6. Test it in `tests/postgres/relay/faults.rs` and `tests/model/timeline.rs`. Add an example to
-//!    `tests/model/commands.rs`, and regenerate the docs tables.
+//! 6. Test it in `tests/postgres/relay/faults.rs` and `tests/model/cluster/timeline.rs`. Add an example to
+//!    `tests/model/control/commands.rs`, and regenerate the docs tables.
 
 use std::collections::BTreeMap;
 

@@ -6,7 +6,7 @@ use replab_lesson::script::Step;
 use replab_scenario::{Consent, Edition};
 
 use super::Lab;
-use crate::screens::{picture, view};
+use crate::ui::screens::{picture, view};
 
 const TASK: &str = r#"
 [[step]]

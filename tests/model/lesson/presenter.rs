@@ -9,7 +9,7 @@ use replab_ui::input::keys::{Intent, Key, QuitMode, Seek};
 use replab_ui::view::Past;
 
 use super::*;
-use crate::screens::{picture, press, view};
+use crate::ui::screens::{picture, press, view};
 
 const QUESTION: &str = r#"step = [
     { say = "Opening" },

@@ -7,8 +7,8 @@ use replab_lesson::playback::Playback;
 use replab_report::learner::LearnerReport;
 use replab_scenario::StudentCopy;
 
-use crate::screens::{picture, view};
 use crate::support::lesson_lab::{Lab, name};
+use crate::ui::screens::{picture, view};
 
 const LESSON: &str = r#"
 title = "T"

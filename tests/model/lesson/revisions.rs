@@ -192,6 +192,6 @@ proptest! {
         lab.wait(3_000);
         prop_assert_eq!(commands(&lab), before);
         prop_assert_eq!(lab.script().playback.results.len(), lab.script().playback.at);
-        crate::screens::picture(&lab.model, &crate::screens::view(), (80, 24));
+        crate::ui::screens::picture(&lab.model, &crate::ui::screens::view(), (80, 24));
     }
 }

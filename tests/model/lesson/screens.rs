@@ -10,8 +10,8 @@ use replab_ui::input::keys::{Intent, Key};
 
 use super::presenter::Class;
 use super::*;
-use crate::screens::{picture, view};
 use crate::support::phrases::REREADING;
+use crate::ui::screens::{picture, view};
 
 fn earlier_screen(live: &Lab, earlier: replab_lab::Lab) -> String {
     let lab = live.model.with_earlier_screen(earlier);

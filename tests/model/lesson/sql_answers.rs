@@ -8,7 +8,7 @@ use replab_lesson::playback::Playback;
 use replab_ui::input::keys::{Intent, Key};
 
 use super::{Lab, rows};
-use crate::screens::{picture, press, view};
+use crate::ui::screens::{picture, press, view};
 
 const ITEMS: &str = r#"
 [[step]]

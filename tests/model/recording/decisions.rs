@@ -11,7 +11,7 @@ use replab_data::nodes::sql_result::SqlResult;
 use replab_lab::messages::Msg;
 use replab_recording::{ChainLink, Entry, FORMAT, Header, Home, RecordingChunk, encode_header, entries};
 
-use crate::pinned::{old_rules, pinned_files};
+use crate::recording::pinned::{old_rules, pinned_files};
 use crate::support::lesson_lab::Lab;
 use crate::support::outcomes::outcomes;
 use crate::support::recordings::{decide, encode_entries};

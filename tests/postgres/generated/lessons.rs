@@ -178,7 +178,7 @@ fn play_lesson(env: &TestEnv, lesson: &str, solution: u32) {
     lessons::replays_to(&recording, &report);
 
     if is_blessing() && solution == 1 && env.backend.major() == DOCKER.major() {
-        // tests/model/recorded.rs replays it.
+        // tests/model/recording/recorded.rs replays it.
         let kept = Path::new(ROOT).join(format!("tests/recordings/{lesson}.replab"));
         // A copy would be as private as the recording, and the tests also run as another user.
         fs::write(kept, fs::read(&recording).unwrap()).unwrap();

@@ -1,0 +1,6 @@
+//! Commands, findings and advice.
+
+mod commands;
+mod incidents;
+mod repairs;
+mod situation;
