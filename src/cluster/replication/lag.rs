@@ -65,7 +65,7 @@ impl Group {
     pub fn is_just_promoted(&self, node: &Node) -> bool {
         let is_unsampled =
             |change: &PrimaryChange| change.new == node.name && node.sample_started_at() < Some(change.at);
-        node.is_standby() && node.is_responding() && self.last_promotion().is_some_and(is_unsampled)
+        node.is_standby() && node.is_running() && self.last_promotion().is_some_and(is_unsampled)
     }
 
     /// The second primary from which a standby gets its WAL, directly or through other standbys.

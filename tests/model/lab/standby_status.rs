@@ -288,3 +288,28 @@ fn throttled_standby_is_silent_only_if_it_is_not_receiving() {
         assert_eq!(matches!(link, LinkStatus::LastKnown { .. }), is_silent);
     }
 }
+
+/// A sample that began before the promotion can arrive after it, and on a busy machine the next one may fail.
+#[test]
+fn a_promoted_node_stays_a_primary_while_it_does_not_answer() {
+    let mut lab = Lab::with(None);
+    lab.wait_ms(1_000);
+    lab.command("promote s1");
+    let promoted = OpOutput::Promoted {
+        timeline: 2,
+        fork: None,
+        names: String::new(),
+    };
+    lab.done(1, Ok(promoted));
+    let late_sample = Sample {
+        took_us: 500_000,
+        ..standby(100)
+    };
+    lab.observe("s1", late_sample);
+    let failure = NodeObservation::Unreachable("no answer".into());
+    lab.msg(Msg::Observed(Observation::Node(name("s1"), failure)));
+
+    let model = lab.model.first_group();
+    assert!(model.is_just_promoted(model.node(&name("s1")).unwrap()));
+    assert_eq!(model.split_brain_primaries(), Some(vec![&name("s1"), &name("p")]));
+}
