@@ -133,7 +133,7 @@ pub(super) fn goal_digests(script: &ScriptFile, work_of: fn(&Step, &ScriptFile) 
         hasher.update(migration::step_in_format_2(&json));
         if matches!(step.kind, StepKind::Goal { .. }) {
             let digest = hasher.clone().finalize();
-            digests.push((at, digest.iter().map(|byte| format!("{byte:02x}")).collect()));
+            digests.push((at, hex::encode(digest)));
         }
     }
     digests

@@ -139,10 +139,7 @@ fn json_line(value: &impl Serialize) -> Vec<u8> {
 }
 
 fn digest(gzip_member: &[u8]) -> String {
-    Sha256::digest(gzip_member)[..16]
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(&Sha256::digest(gzip_member)[..16])
 }
 
 /// Where a chunk is in the file, and what time it covers.

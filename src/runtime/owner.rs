@@ -15,7 +15,6 @@ use rustix::system::uname;
 use sha2::{Digest as _, Sha256};
 
 use super::Owner;
-use super::hash::hex;
 
 /// Label keys of containers and networks: one for each field of [`Owner`].
 pub mod label {
@@ -156,7 +155,7 @@ pub(super) fn hashed_machine_id() -> String {
         .filter(|id| !id.trim().is_empty());
     let id = id.or_else(|| MAC_HARDWARE_ID.clone());
     let id = id.unwrap_or_else(|| uname().nodename().to_string_lossy().into_owned());
-    hex(&Sha256::digest(format!("replab {}", id.trim()))[..8])
+    hex::encode(&Sha256::digest(format!("replab {}", id.trim()))[..8])
 }
 
 /// The owner as labels, for containers and networks.

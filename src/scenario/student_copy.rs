@@ -221,8 +221,5 @@ fn digest_of(lesson: &Table) -> String {
         format!("{{{}}}", fields.join(","))
     }
 
-    Sha256::digest(canonical(&Value::Table(lesson.clone())))
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(Sha256::digest(canonical(&Value::Table(lesson.clone()))))
 }

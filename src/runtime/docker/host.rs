@@ -8,7 +8,6 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::failure::error_with_hint;
-use crate::hash::hex;
 use crate::{Result, dir_entry_paths};
 
 pub(super) const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
@@ -237,7 +236,10 @@ fn host_of_docker_context(dir: &Path, name: &str) -> Result<EngineHost> {
         return Err(error_with_hint(OPERATION, why, "docker context ls shows the contexts"));
     };
 
-    let certificates = dir.join("contexts/tls").join(hex(&Sha256::digest(name))).join("docker");
+    let certificates = dir
+        .join("contexts/tls")
+        .join(hex::encode(Sha256::digest(name)))
+        .join("docker");
     let host = parse(host, &source, certificates.exists().then_some(certificates))?;
     reject_unverified_tls(host, endpoint["SkipTLSVerify"] == true, &source)
 }

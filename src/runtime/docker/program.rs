@@ -16,7 +16,6 @@ use sha2::{Digest as _, Sha256};
 use super::connection::Engine;
 use super::failure::{ErrorContext as _, error_with_hint, none_if_not_found, runtime_error};
 use super::{labels, leftovers};
-use crate::hash::hex;
 use crate::{Result, RuntimeError, owner};
 
 const REPOSITORY: &str = "replab/relay";
@@ -240,7 +239,7 @@ fn hash_file_metadata(parts: &ImageContents) -> std::io::Result<String> {
         ));
     }
 
-    Ok(hex(&sum.finalize()[..12]))
+    Ok(hex::encode(&sum.finalize()[..12]))
 }
 
 fn pack_as_tar(parts: &ImageContents) -> std::io::Result<Vec<u8>> {
