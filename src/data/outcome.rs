@@ -30,7 +30,7 @@ pub struct Platform {
     /// Why the relays run in a container on the nodes' network; None where they run in this program.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sidecar_reason: Option<String>,
-    /// Why nodes couldn't be frozen. Only older recordings have it.
+    /// Why `freeze` is refused. Only a recording without decisions can have it, and needs it to replay that refusal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_freezer: Option<String>,
 }

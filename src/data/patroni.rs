@@ -78,18 +78,18 @@ pub struct DynamicConfig {
     pub ttl_s: u64,
     pub loop_wait_s: u64,
     pub synchronous_mode: SynchronousMode,
-    /// `synchronous_node_count`. None in older recordings.
+    /// `synchronous_node_count`. None if unknown.
     pub synchronous_node_count: Option<u32>,
     /// `synchronous_mode_strict`. It counts only with a synchronous mode.
     pub is_strict: bool,
     pub has_failsafe_mode: bool,
     pub is_paused: bool,
-    /// `postgresql.use_pg_rewind`. None in older recordings.
+    /// `postgresql.use_pg_rewind`. None if unknown.
     pub uses_pg_rewind: Option<bool>,
     /// Whether it has `postgresql.pg_hba`, with which Patroni overwrites each node's file.
     #[serde(default)]
     pub has_pg_hba: bool,
-    /// `maximum_lag_on_failover`, in bytes. None in older recordings.
+    /// `maximum_lag_on_failover`, in bytes. None if unknown.
     pub max_lag_bytes: Option<u64>,
 }
 

@@ -131,14 +131,14 @@ impl Outline {
         outline
     }
 
-    /// Completes those goals of a stored outline that this lesson has too, and updates any digests from 02284adf.
+    /// Completes those goals of a stored outline that this lesson has too, and normalises their digests.
     pub(crate) fn identify_goals(&mut self, script: &ScriptFile) {
         let known = Self::of(script)
             .goals
             .into_iter()
             .zip(goal_digests(script, Work::as_written));
-        for (stored, (goal, (_, old_digest))) in self.goals.iter_mut().zip(known) {
-            if stored.digest == goal.digest || stored.digest == old_digest {
+        for (stored, (goal, (_, digest_as_written))) in self.goals.iter_mut().zip(known) {
+            if stored.digest == goal.digest || stored.digest == digest_as_written {
                 stored.digest = goal.digest;
                 stored.task = goal.task;
             }

@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 use crate::steps::{normalized, shared_steps};
 
 /// Progress files store a hash of its JSON, which therefore must not change: skip a new field while it has its default.
-/// The empty fields remain from 02284adf, which hashed a [`Step`].
+/// The empty fields are part of that JSON too.
 #[derive(PartialEq, Serialize)]
 pub(super) struct Work {
     name: &'static str,
@@ -45,7 +45,7 @@ impl Work {
         Self::as_written(&normalized(step), script)
     }
 
-    /// The same with the step's layout, as 02284adf hashed it.
+    /// The same with the step's layout. A progress file may have the digest of either.
     pub(crate) fn as_written(step: &Step, script: &ScriptFile) -> Self {
         let mut step = step.clone();
         remove_wording(&mut step);

@@ -74,7 +74,7 @@ pub enum Msg {
     /// During a task with a test, a command in a shell has begun or ended. The node is one where a command is running now.
     /// Outside a lesson, any open shell counts as a command.
     ShellActivity(Option<NodeName>),
-    /// During a task with a test, someone has typed in an interactive shell. Released versions sent `ShellActivity` instead.
+    /// During a task with a test, someone has typed in an interactive shell.
     ShellTyping,
     /// A shell's command or input has turned `synchronous_commit` off.
     ShellSkipsFlush,

@@ -41,7 +41,7 @@ pub struct Progress {
     pub inspection_error: Option<String>,
     /// Whether it has ever been seen with a subscription.
     pub has_subscribed: bool,
-    /// The last inspection, and when it arrived. None in the recordings of released versions.
+    /// The last inspection, and when it arrived.
     inspection: Option<(Stamp, Inspection)>,
     previous_inspection: Inspection,
 }

@@ -1,8 +1,8 @@
 //! Derives from samples which node is the primary, which upstream each standby follows, and which history each is on.
 //!
 //! Users can change servers from a shell, so the lab can't infer roles from its own commands alone. Each sample has a
-//! `Setup` (`nodes/setup.rs`), in which the server describes itself. Samples in older recordings have none, so their
-//! roles come from commands alone.
+//! `Setup` (`nodes/setup.rs`), in which the server describes itself. If a recorded sample has none, the
+//! role comes from commands alone.
 //!
 //! # What is derived
 //!

@@ -16,7 +16,7 @@ use crate::diagnosis::findings::{Cause, Finding};
 /// On a busy machine a server misses some samples. One that hasn't answered for this long won't serve a copy.
 const LONG_SILENCE_MS: u64 = 5_000;
 
-/// Repeats the refusal of a switchover in an older recording. Today the switchover waits for the archiver instead.
+/// Refuses only under `OldRule::HangingArchiverPreventsSwitchover`. Otherwise a switchover waits for the archiver.
 pub(super) fn require_stoppable<'a>(model: Model<'a>, primary: &'a Node) -> ValidationResult {
     if !model.shared.has_old_rule(OldRule::HangingArchiverPreventsSwitchover) {
         return Ok(());

@@ -204,7 +204,7 @@ impl CommandHandler for SubscriptionCommand {
                 if change.is_clean() { Tone::Good } else { Tone::Warn },
                 change.describe(),
             ),
-            // Older recordings have no comparison.
+            // A stored result may have no comparison.
             (Self::Ddl(_), _) => (
                 Tone::Good,
                 "every group has the change. New tables and columns are replicated from now on".to_owned(),

@@ -45,7 +45,7 @@ impl LogLine {
     /// What the line reports; None for most lines.
     pub fn event(&self) -> Option<LogEvent<'_>> {
         let text = self.text.as_str();
-        // The process is unknown under another `log_line_prefix`, and in the recordings of released versions.
+        // The process is unknown if the line has no prefix of the lab's.
         match (self.severity.as_str(), self.process()) {
             ("LOG", Some(ServerProcess::Postmaster)) => event_of_postmaster(text),
             ("LOG", Some(ServerProcess::Startup)) => event_of_recovery(text),

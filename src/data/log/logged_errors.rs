@@ -454,8 +454,8 @@ impl LoggedErrors {
         }
     }
 
-    /// The activity of an error whose prefix doesn't name its process: the postmaster hasn't read its settings yet, the
-    /// user has changed `log_line_prefix`, or the line is from an older recording.
+    /// The activity of an error whose prefix doesn't name its process: the postmaster hasn't read its settings yet, or
+    /// `log_line_prefix` isn't the lab's.
     fn guess_activity(&self, message: &LogLine, details: &[LogLine]) -> Option<Activity> {
         const OF_WAL_RECEIVER: [&str; 4] = ["the primary", "WAL stream", "walreceiver", "connection string"];
         const OF_CLIENTS: [&str; 3] = ["the database system is ", "terminating ", "connection to client lost"];

@@ -215,7 +215,7 @@ pub struct Sample {
     /// The values of the settings that may not be lower on a standby than on its primary, in the order of
     /// [`AT_LEAST`](crate::nodes::standby_settings::AT_LEAST).
     pub limits: Option<[u64; 5]>,
-    /// How it is set up; None in recordings of earlier versions.
+    /// How it is set up. A recording may lack this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub setup: Option<Setup>,
     /// None with `archive_mode = off`.
@@ -271,8 +271,8 @@ pub struct LogLine {
     pub severity: String,
     /// The message without the prefix.
     pub text: String,
-    /// What the prefix says, on errors and on LOG messages. None on other lines, with a `log_line_prefix` other than
-    /// the lab's, and on most LOG messages in the recordings of released versions.
+    /// What the prefix says, on errors and on LOG messages. None on other lines, and if the `log_line_prefix` isn't
+    /// the lab's. A recording may lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<LogOrigin>,
 }

@@ -95,7 +95,7 @@ pub struct SampledSubscription {
     pub copies: bool,
     /// How often applying a change or copying a table has failed.
     pub errors: u64,
-    /// Its name in log lines, such as "pg_16412"; None in older recordings.
+    /// Its name in log lines, such as "pg_16412". A recording may lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
     /// Whether its own `synchronous_commit` makes its commits wait for the server's synchronous standbys.

@@ -146,12 +146,12 @@ pub struct DiffResult {
 /// A row of any table that differs between the two sides.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OtherRowDifference {
-    /// The table that holds it; empty in older recordings.
+    /// The table that holds it. Empty if unknown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub table: String,
     /// Its key, as PostgreSQL writes it.
     pub key: String,
-    /// The names of the values in `sides`, in their order; empty in older recordings.
+    /// The names of the values in `sides`, in their order. Empty if unknown.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<String>,
     /// The whole row on each side; None if it isn't there.

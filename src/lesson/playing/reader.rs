@@ -342,12 +342,12 @@ impl LessonRunner<'_> {
         true
     }
 
-    /// The same for the failures that always ended the lesson in older recordings.
+    /// The same for a failure that a detour can cause.
     pub(super) fn offer_rebuild_for_detour(&mut self, why: &str) -> bool {
         !self.cluster.shared.has_old_rule(OldRule::DetoursAreKept) && self.offer_rebuild_if_learner_acted(why)
     }
 
-    /// What the lab did in older recordings, which must replay as they were played.
+    /// Follows [`OldRule::RebuildsWithoutAsking`].
     fn rebuild_and_retry(&mut self, why: &str) {
         let script = &*self.script;
         // If the step is the learner's, they have already left it to the lab, so the jump runs it too.

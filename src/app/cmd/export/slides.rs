@@ -38,7 +38,7 @@ pub(super) fn write(
         .iter()
         .filter_map(|moment| Some((script?.step_index(moment.step)?, moment)))
         .collect();
-    let (Some(script), false) = (script, moments.is_empty()) else {
+    let Some(script) = script.filter(|_| !moments.is_empty()) else {
         bail!(UsageError(format!(
             "{} has no lesson's texts; --svg AT exports the screen at a moment",
             recorded.name
