@@ -189,18 +189,22 @@ fn the_debrief_compares_the_learners_repair_with_the_shortest() {
     let text = SHIPPED.iter().find(|(name, _)| name.starts_with("72")).unwrap().1;
     // Only the fourth variant needs a rebuild.
     let pictures = [3, 4].map(|seed| {
-        let mut script = Script::from(script_for(text, seed));
-        let goal = script.goal_step_of_task(0);
+        let file = script_for(text, seed);
+        let goal = file.goal_step_of_task(0);
         let solved = StepRecord {
             solved_by: Some(Solver::Learner),
             ..StepRecord::default()
         };
-        script.set_step_record(goal, solved);
-        script.playback.costs.restarts = 2;
-        script.playback.costs.rebuilds = 1;
-        script.playback.costs.failed_tests = 3;
-        script.playback.costs.downtime_us = 4_000_000;
-        picture(&crate::ui::readable::reads(&script, goal + 4), &view(), (80, 24))
+        let mut lab = crate::ui::readable::reads(&file, goal + 4);
+        lab.edit_lesson(|script| {
+            script.set_step_record(goal, solved);
+            let costs = &mut script.playback.costs;
+            costs.restarts = 2;
+            costs.rebuilds = 1;
+            costs.failed_tests = 3;
+            costs.downtime_us = 4_000_000;
+        });
+        picture(&lab, &view(), (80, 24))
     });
     insta::assert_snapshot!(pictures.join("\n"));
 }
