@@ -82,8 +82,8 @@ our_build=$(seconds head build --package replab)
 our_tests=$(seconds head test)
 their_build=$(seconds baseline build --package replab)
 their_tests=$(seconds baseline test)
-report "seconds until the start screen" "$our_build" "$their_build" 1.1
-report "seconds for both commands" $((our_build + our_tests)) $((their_build + their_tests)) 1.1
+report "seconds until the start screen" "$our_build" "$their_build" 0.7
+report "seconds for both commands" $((our_build + our_tests)) $((their_build + their_tests)) 0.6
 
 seconds head build --package replab --release >/dev/null
 dev_cpu=$(in_sandbox "$work/head/target/debug/replab" idle_microseconds)

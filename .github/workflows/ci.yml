@@ -19,6 +19,18 @@ jobs:
             target/tmp/failures
             target/tmp/nobody/failures
       - uses: EmbarkStudios/cargo-deny-action@v2.0.17
+  # The slow tests of the side subjects that this change touches.
+  side-subjects:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v7.0.1
+        with:
+          fetch-depth: 0
+      - uses: ./.github/actions/setup
+      - run: bash .ci/as-root cargo test --locked --test postgres -- --ci --changed-since "$BASE"
+        env:
+          BASE: ${{ github.ref == 'refs/heads/main' && github.event.before || 'origin/main' }}
   official-image:
     strategy:
       fail-fast: false

@@ -281,7 +281,7 @@ fn programs_of(version: &str) -> tempfile::TempDir {
     dir
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn binaries_are_validated_by_version() {
     let old = "PostgreSQL 14 is too old: replab needs 15 or newer";
     let new = "PostgreSQL 20 is newer than the versions replab supports (15 to 19)";
@@ -322,7 +322,7 @@ fn binaries_are_validated_by_version() {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn the_machine_is_described_as_json() {
     let doctor = plain(&["doctor", "--json"]);
     let checks: Vec<serde_json::Value> = serde_json::from_str(&doctor.out).expect("JSON");
@@ -398,7 +398,7 @@ fn man_page_has_every_subcommand() {
 }
 
 /// `replab list | head -1`, and a reader that is gone before the first word.
-#[lab_test]
+#[lab_test(ci)]
 fn a_closed_pipe_is_no_error() {
     for words in [&["list"][..], &["man"], &["completions", "bash"], &["doctor", "--json"]] {
         for lines in [0, 1] {

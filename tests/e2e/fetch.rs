@@ -270,7 +270,7 @@ fn homebrew_installs_only_after_a_yes() {
     assert!(env.path().join("cellar/postgresql@18/bin").exists());
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn fetched_psql_takes_precedence_over_debians_empty_wrapper() {
     let Some(env) = bare_env() else { return };
     let query = ["psql", "-XAtc", "SELECT 6 * 7"];

@@ -212,7 +212,7 @@ fn the_start_screen_opens_the_sandbox() {
     leave(&env, &mut terminal);
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn the_start_screen_is_left_by_q_and_by_a_signal() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -382,7 +382,7 @@ fn image_build_prompt_can_be_aborted() {
 }
 
 /// The start screen has colours; with `--no-color` bold and reverse remain.
-#[lab_test]
+#[lab_test(ci)]
 fn no_color_disables_colours() {
     let env = TestEnv::prepared(Backend::Process);
     for (words, colours) in [(&[][..], true), (&["--no-color"], false)] {

@@ -22,7 +22,7 @@ solution = 1
 do = "shell s1 sed -i 1d $PGDATA/pg_hba.conf && pg_ctl reload"
 "#;
 
-#[lab_test]
+#[lab_test(ci)]
 fn lesson_continues_after_a_failover_that_leaves_a_standby_refused() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

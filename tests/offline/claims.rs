@@ -81,7 +81,7 @@ fn no_frame_of_the_sample_contradicts_itself() {
 }
 
 #[test]
-#[ignore = "it is slow, so .ci/check runs it"]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn no_frame_of_any_recording_contradicts_itself() {
     let directories = ["tests/recordings", "assets/recordings"].map(|directory| root().join(directory));
     let mut paths: Vec<PathBuf> = directories

@@ -58,6 +58,7 @@ fn situations(name: &str, from_s: u64) -> Vec<Situation> {
 }
 
 #[test]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn the_situation_only_changes_when_something_happens() {
     use Situation::{Blocked, FailedOver, Fault, LostWrites, NoPrimary, Ok};
 
@@ -81,6 +82,7 @@ fn the_situation_only_changes_when_something_happens() {
 }
 
 #[test]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn the_layout_never_changes_by_itself() {
     for name in ["healthy", "slow-link", "failover"] {
         for size in [(80, 24), (120, 30), (200, 50)] {
@@ -119,6 +121,7 @@ fn words_and_numbers_are_counted() {
 }
 
 #[test]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn there_is_little_to_read_at_120x30() {
     let first = ["healthy", "failover", "lossy-failover"].map(|name| (name, FIRST_LIMITS));
     let others = ["stale-reads", "conflict", "region-cut"].map(|name| (name, OTHER_LIMITS));
@@ -311,6 +314,7 @@ fn a_dead_primary_whose_clients_have_moved_is_no_outage() {
 }
 
 #[test]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn the_timeline_and_the_numbers_are_about_all_primaries() {
     let screen = last_screen("region-cut", |_| true);
     for primary in ["eu", "us", "ap"] {

@@ -52,6 +52,7 @@ fn lessons_have_their_names() {
 }
 
 #[test]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn every_lesson_file_of_every_release_is_valid_without_consent() {
     assert!(released::lessons().iter().any(|lesson| lesson.release == LAST_RELEASE));
     for released::ReleasedLesson { release, name, text } in released::lessons() {

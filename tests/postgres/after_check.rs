@@ -3,8 +3,6 @@
 //! It knows nothing of the lab's model, so it works on any servers that implement [`Servers`]. Servers with the same
 //! system identifier form a group. Call [`Baseline::record`] before the change, and [`Baseline::check`] after it.
 
-mod tests;
-
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 

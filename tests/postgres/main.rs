@@ -1,5 +1,5 @@
 //! Tests that need real PostgreSQL, as processes and in containers: the library here, the program in `e2e`.
-//! `cargo test --test postgres NAME`.
+//! `cargo test --test postgres NAME`. A plain `cargo test` builds `quick.rs` instead.
 
 #![expect(unreachable_pub, reason = "a test program exports nothing")]
 
@@ -62,6 +62,8 @@ mod walk;
 mod watch;
 mod why_card;
 mod writers;
+
+const HAS_SLOW_TESTS: bool = true;
 
 fn main() -> std::process::ExitCode {
     runner::main()

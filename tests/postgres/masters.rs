@@ -523,7 +523,7 @@ async fn the_earlier_write_stays_unless_it_is_followed_by_another() {
     harness.close().await;
 }
 
-#[lab_test]
+#[lab_test(ci)]
 async fn harness_reports_a_refused_command_with_several_primaries() {
     let Some(mut harness) = Harness::in_docker(18, Topology::with_primaries(2, 0), WriterPlan::default()).await else {
         return;

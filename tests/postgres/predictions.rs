@@ -66,7 +66,7 @@ pub fn generate() -> Vec<Test> {
     tests
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn situations_cover_every_pair() {
     let factors: [&[&str]; 5] = [&TOPOLOGIES, &RULES, &LEVELS, &FAULTS, &WRITERS];
     for second in 0..factors.len() {
@@ -135,7 +135,7 @@ fn is_right(loss: &str, outcome: Outcome) -> bool {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn wrong_predictions_are_noticed() {
     for (loss, lost, own_lost) in [
         ("nothing", 1, 0),

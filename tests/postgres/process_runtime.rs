@@ -222,7 +222,7 @@ fn listed(dirs: &Dirs, id: &str) -> Leftover {
     found[0].clone()
 }
 
-#[lab_test]
+#[lab_test(ci)]
 async fn template_is_created_once() {
     let Some(programs) = programs() else { return };
     let dir = temp_dir();
@@ -579,7 +579,7 @@ async fn foreign_directory_is_never_removed() {
     lab.assert_destroyed().await;
 }
 
-#[lab_test]
+#[lab_test(ci)]
 async fn a_dropped_runtime_leaves_no_server_unless_it_is_kept() {
     for keep in [false, true] {
         let Some(lab) = lab().await else { return };

@@ -188,7 +188,7 @@ fn all_recipes_work_in_docker_18() {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn each_recipe_is_followed_and_its_query_is_checked() {
     let lines: Vec<&str> = STORIES
         .iter()

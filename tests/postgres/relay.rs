@@ -158,7 +158,7 @@ async fn send(mut to: impl AsyncWrite + Unpin, data: Vec<u8>, seed: u64) {
     to.shutdown().await.unwrap();
 }
 
-#[lab_test(multi_thread)]
+#[lab_test(ci, multi_thread)]
 async fn random_bytes_arrive_whole_through_cuts_and_heals() {
     for seed in 0..6 {
         let (relay, near, far) = connection().await;

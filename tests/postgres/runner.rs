@@ -31,6 +31,7 @@ mod options;
 mod postgresql;
 mod queue;
 mod selection_tests;
+mod side_subjects;
 mod stop;
 mod tests;
 
@@ -54,8 +55,8 @@ pub use self::declaration::{Declaration, Tier};
 use self::durations::Durations;
 use self::options::Options;
 use self::queue::Queue;
-use crate::generated;
 use crate::support::{env, skip};
+use crate::{HAS_SLOW_TESTS, generated};
 
 /// Most tests take seconds. On a new machine one may first download packages, build an image or install a toolchain.
 /// Beside other tests, the first build of the class's image takes 16 minutes on two cores.
@@ -70,19 +71,25 @@ const AS_USER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/as-user.sh");
 pub struct TestFunction {
     path: &'static str,
     declaration: Declaration,
-    run: fn(),
+    /// None if this program leaves the test out. The compiler then generates no code for it.
+    run: Option<fn()>,
 }
 
 inventory::collect!(TestFunction);
 
 impl TestFunction {
     pub const fn new(path: &'static str, declaration: Declaration, run: fn()) -> Self {
-        Self { path, declaration, run }
+        let is_included = HAS_SLOW_TESTS || matches!(declaration.tier, Tier::Quick);
+        Self {
+            path,
+            declaration,
+            run: if is_included { Some(run) } else { None },
+        }
     }
 
-    fn to_test(&self) -> Test {
+    fn to_test(&self) -> Option<Test> {
         let (_crate_name, name) = self.path.split_once("::").expect("a path");
-        Test::new(name.to_owned(), self.declaration, self.run)
+        Some(Test::new(name.to_owned(), self.declaration, self.run?))
     }
 }
 
@@ -130,6 +137,11 @@ pub fn main() -> ExitCode {
         return run_as_child(name);
     }
 
+    if !HAS_SLOW_TESTS && (options.is_slow_suite() || options.save_durations) {
+        eprintln!("error: this program only has the quick tests; use `cargo test --test postgres`");
+        return ExitCode::from(2);
+    }
+
     // No generated test is quick, and generating them takes a moment.
     let candidates = if options.is_slow_suite() {
         all_tests()
@@ -173,7 +185,7 @@ pub fn main() -> ExitCode {
 }
 
 fn test_functions() -> impl Iterator<Item = Test> {
-    inventory::iter::<TestFunction>().map(TestFunction::to_test)
+    inventory::iter::<TestFunction>().filter_map(TestFunction::to_test)
 }
 
 /// Every test of this binary, sorted by name.

@@ -17,6 +17,7 @@
 //! both `REPLAB_WALK_SEEDS` and `REPLAB_WALK_COMMANDS`. Set them to replay its commands, and keep a shortened list as a
 //! test in `tests/postgres/sandbox.rs`.
 
+mod after_check;
 mod changes;
 mod commands;
 mod copies;

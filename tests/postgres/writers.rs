@@ -115,7 +115,7 @@ async fn the_classifiers_table_on_a_real_server() {
     assert_eq!(killed.await.unwrap().ack, Ack::Unknown);
 }
 
-#[lab_test]
+#[lab_test(ci)]
 async fn a_killed_neighbour_and_a_lost_socket_leave_it_unknown() {
     let Some(lab) = Lab::new() else { return };
     let p = lab.primary("p", &[]).await;

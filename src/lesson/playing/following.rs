@@ -20,7 +20,7 @@ impl LessonRunner<'_> {
         #[expect(clippy::wildcard_enum_match_arm, reason = "no other decision moves a lesson")]
         match *decision {
             Decision::StepEnded { step, ok } if step == script.playback.at && !script.is_over() => {
-                self.end_step_as_recorded(ok)
+                self.end_step_as_recorded(ok);
             }
             Decision::LessonStopped => self.stop_lesson(),
             Decision::Jumped { to } if to <= script.steps.len() => self.start_jump(to, ""),

@@ -172,7 +172,7 @@ impl Script {
     pub(crate) fn record_given_up(&mut self) {
         self.playback.has_given_up = true;
         self.update_record(self.playback.at, |record| {
-            record.is_given_up = record.solved_by.is_none()
+            record.is_given_up = record.solved_by.is_none();
         });
     }
 

@@ -7,7 +7,7 @@ use super::{CliOutput, capture, in_order, no_engine, replab, short_lesson};
 use crate::support::bare::may_mount;
 use crate::support::env::{Backend, TestEnv};
 
-#[lab_test]
+#[lab_test(ci)]
 fn missing_runtime_exits_4_with_a_hint() {
     let get_docker = "unset DOCKER_HOST";
     let no_programs = ["--runtime", "process", "--pg-bin", "/nonexistent"];

@@ -152,7 +152,7 @@ fn runtimes_are_tried_in_order() {
 }
 
 /// An explicitly named image, version or directory is used or rejected with advice, never substituted.
-#[lab_test]
+#[lab_test(ci)]
 fn explicit_runtime_is_never_substituted() {
     let engine = EmptyEngine::start();
     let empty = format!("unix://{}", engine.socket().display());
@@ -344,7 +344,7 @@ fn interrupted_headless_lab_leaves_nothing() {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn images_are_listed() {
     let empty = EmptyEngine::start();
     let host = format!("unix://{}", empty.socket().display());

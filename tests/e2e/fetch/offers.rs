@@ -91,7 +91,7 @@ fn take_calls(env: &TestEnv) -> String {
     calls
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn lesson_for_a_newer_version_is_refused_without_a_second_fetch() {
     let Some(env) = mock_apt_env() else { return };
     // Stands for what apt-get has fetched, whichever version this machine has.
@@ -115,7 +115,7 @@ fn lesson_for_a_newer_version_is_refused_without_a_second_fetch() {
     assert!(!text.contains("replay") && !text.contains("fetches"), "{text}");
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn release_tells_the_version_where_apt_has_no_lists() {
     let Some(env) = mock_apt_env() else { return };
     let (code, text) = run(
@@ -171,7 +171,7 @@ fn list_and_doctor_name_the_lessons_that_need_a_newer_version() {
     assert_eq!(missing(DEBIAN_12), [None; 3]);
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn start_screen_marks_such_a_lesson_and_opens_its_recording() {
     let Some(env) = mock_apt_env() else { return };
     let environment = bare_environment(&env);
@@ -188,7 +188,7 @@ fn start_screen_marks_such_a_lesson_and_opens_its_recording() {
     assert_eq!(take_calls(&env), "");
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn doctor_promises_no_version_that_micromamba_lacks() {
     let Some(env) = bare_env() else { return };
     for (major, is_ok) in [(18, true), (19, false)] {
@@ -200,7 +200,7 @@ fn doctor_promises_no_version_that_micromamba_lacks() {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn doctor_promises_no_version_that_apt_lacks_or_may_lack() {
     let Some(env) = mock_apt_env() else { return };
     for (machine, options, is_ok) in [
@@ -217,7 +217,7 @@ fn doctor_promises_no_version_that_apt_lacks_or_may_lack() {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn too_old_a_release_is_refused_before_the_download() {
     let Some(env) = mock_apt_env() else { return };
     // The second time, only the loaded lists tell.
@@ -237,7 +237,7 @@ fn too_old_a_release_is_refused_before_the_download() {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn working_lab_without_docker_prints_no_error_or_advice() {
     let Some(env) = bare_env() else { return };
     let (code, text) = run(&env, "", LAB);
@@ -272,7 +272,7 @@ fn missing_time_zone_data_is_named() {
     assert_eq!(doctor_check(&env, DEBIAN_12, "", "time zones"), Value::Null);
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn fetched_size_counts_hard_links_once_and_read_only_clean_keeps_it() {
     let linking = format!("{CLIENT}head -c 7000000 /dev/zero >\"$2/a\" && ln \"$2/a\" \"$2/b\"\n");
     let Some(env) = bare_env_with("micromamba", &linking) else {
@@ -288,7 +288,7 @@ fn fetched_size_counts_hard_links_once_and_read_only_clean_keeps_it() {
     );
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn clients_read_the_users_settings() {
     for (client, settings, before) in [
         (
@@ -367,7 +367,7 @@ fn real_apt_fetches_a_newer_version_on_debian_12() {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn start_screen_offers_the_recording_after_a_failed_fetch_and_moves_on() {
     let Some(env) = bare_env() else { return };
     let environment = bare_environment(&env);
@@ -400,7 +400,7 @@ fn start_screen_offers_the_recording_after_a_failed_fetch_and_moves_on() {
     start().until_text("lesson 28");
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn debian_12_with_a_mirror_can_get_every_lessons_version() {
     let Some(env) = mock_apt_env() else { return };
     let rows = json_rows(&env, &format!("{DEBIAN_12} MIRROR=file:/debian"), "list");

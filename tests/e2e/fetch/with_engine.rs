@@ -21,7 +21,7 @@ fn start(env: &TestEnv, engine: &EmptyEngine, words: &[&str]) -> Terminal {
     Terminal::start_program(env, &variables, on_the_bare_machine(env, words), (80, 24))
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn the_image_is_pulled_before_homebrew_is_offered() {
     let Some(env) = bare_env_with("brew", BREW) else { return };
     let engine = EmptyEngine::that_stalls();
@@ -35,7 +35,7 @@ fn the_image_is_pulled_before_homebrew_is_offered() {
     assert!(!env.path().join("cellar").exists());
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn a_failed_pull_falls_back_to_a_fetch_and_is_not_repeated() {
     let Some(env) = bare_env() else { return };
     let engine = EmptyEngine::start();
@@ -53,7 +53,7 @@ fn a_failed_pull_falls_back_to_a_fetch_and_is_not_repeated() {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn a_lab_without_a_screen_fetches_before_it_pulls() {
     let Some(env) = bare_env() else { return };
     let engine = EmptyEngine::start();
@@ -64,7 +64,7 @@ fn a_lab_without_a_screen_fetches_before_it_pulls() {
     assert_eq!((engine.pulls(), fetched(&env)), (0, 1));
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn declining_homebrew_after_a_failed_pull_does_not_pull_again() {
     let Some(env) = bare_env_with("brew", BREW) else { return };
     let engine = EmptyEngine::start();

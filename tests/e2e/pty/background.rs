@@ -7,7 +7,7 @@ use crate::support::env::{Backend, TestEnv};
 use crate::support::phrases;
 use crate::support::terminal::Terminal;
 
-#[lab_test]
+#[lab_test(ci)]
 fn late_reply_sets_the_theme_and_the_keys_around_it_are_kept() {
     const WHITE: &str = "\x1b]11;rgb:ffff/ffff/ffff\x07";
     let env = TestEnv::prepared(Backend::Process);

@@ -805,7 +805,7 @@ lessons! {
     lesson_71: "71", ORDER_OF_CHECKS, [as_processes: Extended, in_docker_18: Nightly];
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn every_core_lesson_and_shell_exercise_has_three_mistakes() {
     for (name, _) in replab_scenario::SHIPPED {
         let is_core = replab_scenario::course::BUILT_IN.lesson_of(name).unwrap().is_core;
@@ -830,7 +830,7 @@ fn every_core_lesson_and_shell_exercise_has_three_mistakes() {
 
 /// Fails without a server if a lesson has lost a step or a feedback entry that a detour relies on. The snapshot shows
 /// which sentence each mistake must get.
-#[lab_test]
+#[lab_test(ci)]
 fn every_detour_finds_its_step_and_its_feedback() {
     let mut lines = Vec::new();
     for (lesson, detours) in PLAYED {

@@ -95,7 +95,7 @@ fn closing_the_window_while_typing_does_not_hang() {
 }
 
 /// Only the shell gets the SIGHUP here, and the start screen draws nothing that could fail.
-#[lab_test]
+#[lab_test(ci)]
 fn start_screen_exits_when_its_window_closes_without_a_signal() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

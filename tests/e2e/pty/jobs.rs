@@ -106,7 +106,7 @@ fn start_screen_suspends_and_resumes() {
 }
 
 /// As in `xterm -e replab`: no shell started it, and nothing could resume it.
-#[lab_test]
+#[lab_test(ci)]
 fn suspend_is_ignored_without_job_control() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

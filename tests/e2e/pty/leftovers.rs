@@ -104,7 +104,7 @@ fn killed_and_cleaned(backend: Backend) {
     env.assert_gone(&[running.lab.clone()].into());
 }
 
-#[lab_test(servers = 6)]
+#[lab_test(ci, servers = 6)]
 fn leftover_processes_are_cleaned() {
     killed_and_cleaned(Backend::Process);
 }

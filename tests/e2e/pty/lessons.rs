@@ -182,7 +182,7 @@ fn paragraphs(text: &str) -> Vec<String> {
 
 /// On a terminal of the usual size every choice and every text is there to be read whole, and what it points at is
 /// framed.
-#[lab_test]
+#[lab_test(ci)]
 fn lesson_text_is_fully_visible_at_80x24() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

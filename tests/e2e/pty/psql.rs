@@ -220,7 +220,7 @@ fn two_terminals_and_a_crash(backend: Backend) {
     user.quit();
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn two_terminals_and_a_crash_in_processes() {
     two_terminals_and_a_crash(Backend::Process);
 }

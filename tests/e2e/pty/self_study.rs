@@ -59,7 +59,7 @@ fn continue_opens_the_lesson_that_was_left() {
     leave(&env, &mut terminal);
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn a_skipped_chapter_is_named_and_earns_the_tick_once_it_is_played() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

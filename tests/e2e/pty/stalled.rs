@@ -40,7 +40,7 @@ fn fail_over_unread(env: &TestEnv, terminal: &Terminal) {
     terminal.resume_reading();
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn lab_continues_while_screen_is_blocked() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -59,7 +59,7 @@ fn lab_continues_while_screen_is_blocked() {
     env.assert_gone(&labs);
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn lab_continues_while_line_output_is_blocked() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -77,7 +77,7 @@ fn lab_continues_while_line_output_is_blocked() {
 }
 
 /// Shell output after a suspend isn't mixed with the rest of a frame.
-#[lab_test]
+#[lab_test(ci)]
 fn blocked_screen_can_be_suspended() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

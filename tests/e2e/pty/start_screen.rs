@@ -62,7 +62,7 @@ fn newcomer_sees_every_choice_and_watches_the_demo() {
     terminal.until_text("Start the course");
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn choice_of_docker_is_remembered_and_a_failed_pull_falls_back_to_processes() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -95,7 +95,7 @@ fn choice_of_docker_is_remembered_and_a_failed_pull_falls_back_to_processes() {
     assert_eq!(engine.pulls(), 1);
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn a_lesson_with_cpu_limits_prefers_the_installed_postgres_to_a_pull() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;
@@ -107,7 +107,7 @@ fn a_lesson_with_cpu_limits_prefers_the_installed_postgres_to_a_pull() {
     leave(&env, &mut terminal);
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn pull_has_one_progress_bar_and_commands_ignore_the_choice() {
     let Some(env) = TestEnv::on(Backend::Process) else {
         return;

@@ -190,6 +190,7 @@ fn check_screens_by_hand(name: &str, stops: &[(usize, Lab)]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn the_first_stage_shows_its_evidence_to_a_learner_in_a_shell() {
     let names = SHIPPED.iter().map(|(name, _)| *name);
     check_lessons(names.filter(|name| is_in_first_stage(name)), check_screens_by_hand);
@@ -259,7 +260,7 @@ fn a_highlighted_verdict_is_a_table_of_the_servers() {
 }
 
 #[test]
-#[ignore = "the short check runs it"]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn the_other_lessons_show_their_evidence() {
     let names = SHIPPED.iter().map(|(name, _)| *name);
     check_lessons(names.filter(|name| !is_in_first_stage(name)), check_screens);

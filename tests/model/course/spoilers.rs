@@ -114,6 +114,7 @@ fn find_spoilers(name: &str, texts: &[(usize, Lab)]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn no_screen_answers_its_question() {
     check_lessons(SHIPPED.iter().map(|(name, _)| *name), find_spoilers);
 }

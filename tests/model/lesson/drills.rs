@@ -7,7 +7,7 @@ use replab_cluster::journal::EntryKind;
 use replab_data::tone::Tone;
 use replab_lab::messages::Msg;
 use replab_lesson::playback::Playback;
-use replab_lesson::script::{Script, ScriptFile, Step, StepKind};
+use replab_lesson::script::{ScriptFile, Step, StepKind};
 use replab_scenario::{Consent, Edition, SHIPPED, StudentCopy};
 use replab_ui::input::keys::{Intent, Key};
 

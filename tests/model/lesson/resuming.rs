@@ -112,6 +112,7 @@ fn chapters_may_share_a_name() {
 
 /// A bookmark finds its chapter by name, or else by number.
 #[test]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn a_place_in_a_released_lesson_is_found_in_todays() {
     let released = replab_scenario::released::lessons().iter();
     for lesson in released.filter(|lesson| {

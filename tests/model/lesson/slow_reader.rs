@@ -63,6 +63,7 @@ fn check_patience(name: &str, stops: &[(usize, Lab)]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn both_stages_wait_for_an_hour_at_every_text_turn_and_task() {
     let core = BUILT_IN.lessons.iter().filter(|lesson| lesson.is_core);
     check_lessons(core.map(|lesson| lesson.name.as_str()), check_patience);

@@ -26,6 +26,7 @@ fn without_verdicts(outcomes: &str) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn following_a_labs_own_decisions_gives_the_same_lab() {
     let header = Header {
         replab_recording: FORMAT,
@@ -43,6 +44,7 @@ fn following_a_labs_own_decisions_gives_the_same_lab() {
 
 /// The old rules stand in for a later change to what is refused, and to when a step ends.
 #[test]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn a_recording_keeps_its_outcomes_under_other_rules() {
     let mut all_rules = old_rules(&mut pinned_files("simulated-by-effect")[0].entries).clone();
     // This one changes what an operation's result means, which isn't a decision.
@@ -83,6 +85,7 @@ fn a_missing_decision_is_drift() {
 
 /// A stranger's file may have any decisions.
 #[test]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn misplaced_decisions_never_panic() {
     let mut recordings: Vec<_> = pinned_files("")
         .iter()

@@ -71,6 +71,7 @@ fn is_quoted(text: &str, quotations: &str) -> bool {
 }
 
 #[test]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn no_label_is_cut_in_any_recording() {
     let mut found = BTreeMap::new();
     for (name, _) in SHIPPED {

@@ -150,6 +150,7 @@ fn count_earned(learner: &Value) -> usize {
 }
 
 #[test]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn the_rules_hold_however_the_lesson_changes() {
     let mut lost_results = 0;
     for seed in 0..TERMS {

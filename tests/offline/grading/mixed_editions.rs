@@ -105,6 +105,7 @@ fn a_carried_answer_has_one_grade_and_raises_no_suspicion() {
 
 /// A student's own screen grades each hand-in alone, so a built-in lesson must not change a carried answer's grade.
 #[test]
+#[ignore = "it is slow, so .ci/check and .ci/run run it"]
 fn a_right_answer_to_a_released_lesson_is_right_after_resuming_todays() {
     let with_bookmarks = ["901b8b00", "02284adf", "535975fd", "a266514c", "6d6c0c47", "d2ef36e8"];
     let mut compared = 0;

@@ -204,7 +204,7 @@ cases! {
     subscription_disabled: (MISSING_ROWS, "subscription-disabled"), ("x", "sub     | f");
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn every_variant_is_played() {
     for drill in [STALE_REPLICA, HANGING_COMMITS, FILLING_DISK, MISSING_ROWS] {
         for variant in variants_of(drill) {

@@ -155,7 +155,7 @@ macro_rules! cases {
     };
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn every_row_is_provoked() {
     let rows: BTreeSet<&str> = KNOWN_ERRORS.iter().map(|row| row.name.word()).collect();
     assert_eq!(rows.len(), KNOWN_ERRORS.len(), "names are unique");

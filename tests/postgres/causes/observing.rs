@@ -151,7 +151,7 @@ async fn probes_leave_few_errors_in_the_log(mut harness: Harness) {
 }
 
 /// At a logout, systemd removes a user's files in /dev/shm.
-#[lab_test(multi_thread)]
+#[lab_test(ci, multi_thread)]
 async fn servers_keep_nothing_in_dev_shm() {
     let Some(mut harness) = Harness::of_processes(Topology::primary_with_standbys(0), WriterPlan::default()).await
     else {

@@ -83,7 +83,7 @@ async fn hung_engine_is_reported() {
     lab.runtime.destroy_all().await.expect("all gone");
 }
 
-#[lab_test]
+#[lab_test(ci)]
 async fn unreachable_registry_is_reported() {
     let Some((engine, _)) = engine_or_skip(18).await else {
         return;

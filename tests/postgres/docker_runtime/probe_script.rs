@@ -17,7 +17,7 @@ fn exit_code(script: &str) -> Option<i32> {
 }
 
 /// A connection to a closed port is detected, however it got there, and nothing is detected without one.
-#[lab_test]
+#[lab_test(ci)]
 fn watch_script_detects_refused_connections() {
     if !require_privileged(
         exit_code("ip link set lo up") == Some(0),

@@ -303,7 +303,7 @@ async fn run(major: u32, seed: u64, operations: u32) {
     run.servers.lab.close().await;
 }
 
-#[lab_test(multi_thread)]
+#[lab_test(ci, multi_thread)]
 async fn dumps_agree_with_what_is_reported() {
     run(18, 1, 4).await;
 }

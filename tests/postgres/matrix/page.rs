@@ -20,7 +20,7 @@ These tables show what each fault does to the clients' commits, and how to recov
 most recent writes.
 ";
 
-#[lab_test]
+#[lab_test(ci)]
 fn manual_matches_the_fault_table() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/faults.md");
     if crate::runner::is_blessing() {

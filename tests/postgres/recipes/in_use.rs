@@ -195,7 +195,7 @@ async fn patroni_recipes_break_nothing_else() {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn each_recipe_has_a_case_and_a_check_belongs_to_a_text() {
     let mut covered: BTreeSet<&String> = CASES.case.keys().collect();
     covered.extend(CASES.patroni.iter().flat_map(|case| &case.recipe));

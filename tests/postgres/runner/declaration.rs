@@ -13,11 +13,11 @@ use crate::support::lessons;
 pub enum Tier {
     /// In `cargo test`.
     Quick,
-    /// Like `Short`, and in `.ci/run` too. It is about a side subject, and would slow `cargo test` down.
+    /// Like `Short`, and in `.ci/run` too. It would slow `cargo test` down, and isn't the only test of its feature.
     Ci,
     /// In the short check, and in the extended suite.
     Short,
-    /// In the extended suite.
+    /// In the extended suite. If it belongs to a side subject, it only runs when that is wanted (`side_subjects.rs`).
     #[default]
     Extended,
     /// Only with `--all-combinations`. The test repeats another with a different backend or seed, or is very long.

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use clap::Parser;
 use libtest_mimic::Arguments;
 
+use super::side_subjects::{self, SideSubject};
 use super::{Test, Tier, durations};
 
 /// The options of libtest, and those that choose the tiers.
@@ -33,10 +34,13 @@ pub struct Options {
     /// Adds the tests of the extended suite whose names contain one of these filters.
     #[arg(long, requires = "short", value_name = "FILTER", num_args = 0..)]
     add: Vec<String>,
-    /// Runs the extended suite, which includes the tests of --short.
+    /// Adds the tests of each side subject whose files differ from this commit.
+    #[arg(long, value_name = "COMMIT")]
+    changed_since: Option<String>,
+    /// Runs the extended suite, which includes the tests of --short. A side subject needs a filter or --changed-since.
     #[arg(long)]
     extended: bool,
-    /// Adds the nightly tests: the repeats on every runtime, version and engine, all seeds, and a few very long ones.
+    /// Adds the nightly tests: the side subjects, the repeats on every runtime, version and engine, all seeds, and a few very long ones.
     #[arg(long, requires = "extended")]
     all_combinations: bool,
     /// Only the Ith of N parts, counted from 1.
@@ -61,8 +65,17 @@ impl Options {
 
     /// The tests of this run, in the order in which they start. The others aren't listed, so that "ignored" counts
     /// only real skips. In a slow suite, a filter that matches nothing is an error, because it is probably a typo.
-    pub fn select(&self, mut tests: Vec<Test>) -> Result<Vec<Test>, String> {
-        tests.retain(|test| self.tiers().contains(&test.declaration.tier) || self.adds(test));
+    pub fn select(&self, tests: Vec<Test>) -> Result<Vec<Test>, String> {
+        let changed_files = self.changed_since.as_deref().map(side_subjects::changed_files);
+        self.select_for_change(tests, &changed_files.transpose()?.unwrap_or_default())
+    }
+
+    pub(super) fn select_for_change(
+        &self,
+        mut tests: Vec<Test>,
+        changed_files: &[String],
+    ) -> Result<Vec<Test>, String> {
+        tests.retain(|test| self.includes(test, changed_files));
 
         let mut filters = self.filters().chain(&self.add);
         if self.is_slow_suite()
@@ -82,6 +95,15 @@ impl Options {
             Some(shard) => tests.into_iter().skip(shard.number - 1).step_by(shard.count).collect(),
             None => tests,
         })
+    }
+
+    fn includes(&self, test: &Test, changed_files: &[String]) -> bool {
+        let side_subject = SideSubject::of(test);
+        let has_changed = side_subject.is_some_and(|subject| subject.has_any_file(changed_files));
+        let is_left_to_the_night =
+            side_subject.is_some() && self.extended && !self.all_combinations && self.libtest.filter.is_none();
+        let is_in_suite = self.tiers().contains(&test.declaration.tier) && !is_left_to_the_night;
+        is_in_suite || has_changed || self.adds(test)
     }
 
     fn tiers(&self) -> RangeInclusive<Tier> {

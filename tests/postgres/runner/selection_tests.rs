@@ -32,7 +32,7 @@ fn select_samples(command_line: &str) -> Option<String> {
     Some(names.join(" "))
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn options_select_their_tiers() {
     for (command_line, expected) in [
         ("", Some("Quick")),
@@ -58,9 +58,48 @@ fn options_select_their_tiers() {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
+fn a_side_subject_runs_when_it_is_named_or_has_changed() {
+    let select = |command_line: &str, changed: &str| {
+        let samples = [("e2e::eject::long", Tier::Extended), ("e2e::eject::brief", Tier::Short)];
+        let tests = samples.map(|(name, tier)| Test::new(name.to_owned(), Declaration::of(tier), || {}));
+        let options = Options::parse_from(["postgres"].into_iter().chain(command_line.split_whitespace()));
+        options
+            .select_for_change(tests.into(), &[changed.to_owned()])
+            .unwrap()
+            .len()
+    };
+
+    for (command_line, changed, count) in [
+        ("--extended", "README.md", 1),
+        ("--extended", "src/exam/tap.rs", 1),
+        ("--extended", "src/app/eject/plan.rs", 2),
+        ("--short", "assets/eject/start.sh", 2),
+        ("--short --add eject::", "README.md", 2),
+        ("--extended eject::", "README.md", 2),
+        ("--extended --all-combinations", "README.md", 2),
+    ] {
+        assert_eq!(select(command_line, changed), count, "{command_line}, {changed}");
+    }
+    assert!(self::select("--short --changed-since no-such-commit", Vec::new()).is_err());
+}
+
+/// `cargo test` would silently leave out a quick test in any other module.
+#[lab_test(ci)]
+fn quick_tests_are_in_the_modules_of_the_quick_program() {
+    let program = include_str!("../quick.rs");
+    for test in select("", all_tests()).unwrap() {
+        let (module, _) = test.name.split_once("::").unwrap();
+        assert!(program.contains(&format!("\nmod {module};")), "{}", test.name);
+    }
+}
+
+/// The extended suite, with every side subject.
+const WITH_SIDE_SUBJECTS: &str = "--extended :: /";
+
+#[lab_test(ci)]
 fn extended_suite_has_every_lesson_and_case_and_starts_with_the_longest() {
-    let tests = select("--extended", all_tests()).unwrap();
+    let tests = select(WITH_SIDE_SUBJECTS, all_tests()).unwrap();
     let count = |prefix: &str, suffix: &str| {
         let names = tests.iter().map(|test| &test.name);
         names
@@ -92,7 +131,7 @@ fn extended_suite_has_every_lesson_and_case_and_starts_with_the_longest() {
 }
 
 /// Every filter in the table of areas must match a test, and every slow test must belong to an area.
-#[lab_test]
+#[lab_test(ci)]
 fn contributing_has_a_filter_for_every_slow_test() {
     let page = include_str!("../../../docs/CONTRIBUTING.md");
     let (_, table) = page.split_once("| filters |\n|---|---|\n").unwrap();
@@ -103,6 +142,6 @@ fn contributing_has_a_filter_for_every_slow_test() {
         let tests = select(command_line, all_tests()).unwrap();
         tests.into_iter().map(|test| test.name).collect()
     };
-    let without_area = &names("--extended") - &names(&format!("--short --add {}", filters.join(" ")));
+    let without_area = &names(WITH_SIDE_SUBJECTS) - &names(&format!("--short --add {}", filters.join(" ")));
     assert!(without_area.is_empty(), "{without_area:#?}");
 }

@@ -61,7 +61,7 @@ fn run(behaviour: &str, ci: &str, words: &[&str]) -> (bool, String) {
     )
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn skipped_test_is_counted_with_its_reason_and_never_passes() {
     let summary = format!("{SUMMARY}: 1 of the ignored tests\n    1  no teapot");
     for (behaviour, ci, succeeds, texts) in [
@@ -93,7 +93,7 @@ fn skipped_test_is_counted_with_its_reason_and_never_passes() {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn options_of_libtest_work() {
     let listed = |words: &[&str]| run("", "", &[&["--list"], words].concat()).1;
     assert_eq!(listed(&["--ignored", "runner::tests::sa"]), format!("{SAMPLE}: test\n"));
@@ -133,14 +133,14 @@ fn assert_cleaned_up(output: &str) {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn timeout_fails_a_test_and_ends_what_it_started() {
     let (succeeded, output) = run("hangs", "", &["--ignored", SAMPLE, "--timeout", "3"]);
     assert!(!succeeded && output.contains("timed out after 3 s"), "{output}");
     assert_cleaned_up(&output);
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn sigterm_ends_the_running_test_and_what_it_started() {
     let (succeeded, output) = run("signals, and hangs", "", &["--ignored", SAMPLE, "--nocapture"]);
     assert!(!succeeded && output.contains("ignored (interrupted)"), "{output}");
@@ -152,12 +152,12 @@ fn suite_runs_as_an_ordinary_user() {
     assert!(!rustix::process::geteuid().is_root());
 }
 
-#[lab_test]
+#[lab_test(ci)]
 async fn async_test_has_one_thread() {
     assert!(spawned_task_runs_on_this_thread().await);
 }
 
-#[lab_test(multi_thread)]
+#[lab_test(ci, multi_thread)]
 async fn async_test_may_be_multi_threaded() {
     assert!(!spawned_task_runs_on_this_thread().await);
     assert_eq!(Handle::current().metrics().num_workers(), 2);
@@ -194,7 +194,7 @@ fn find_lines(dirs: &[&str], is_wrong: impl Fn(&str) -> bool) -> Vec<String> {
 }
 
 /// This binary has no libtest, so the compiler silently drops a function with `#[test]` or `#[tokio::test]`.
-#[lab_test]
+#[lab_test(ci)]
 fn every_test_is_a_lab_test() {
     let found = find_lines(&["tests/postgres", "tests/e2e", "tests/support"], |line| {
         let Some(attribute) = line.strip_prefix("#[") else {
@@ -207,7 +207,7 @@ fn every_test_is_a_lab_test() {
 }
 
 /// A test that skips itself without `support::skip` would count as passed.
-#[lab_test]
+#[lab_test(ci)]
 fn no_skip_bypasses_the_runner() {
     let found = find_lines(&["src", "tests/postgres", "tests/e2e", "tests/support"], |line| {
         line.contains(r#"var("CI")"#) || line.to_lowercase().contains(r#"println!("skipped"#)

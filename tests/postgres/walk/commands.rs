@@ -190,7 +190,7 @@ pub fn draw_rule(group: LabModel, rng: &mut SeededRng) -> String {
     format!("{kind} {required} ({list})")
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn every_verb_is_drawn_or_excluded() {
     let drawn: BTreeSet<&str> = DRAWN.iter().filter_map(|(_, text)| text.split(' ').next()).collect();
     let excluded: BTreeSet<&str> = EXCLUDED.iter().flat_map(|(verbs, _)| verbs.split(' ')).collect();

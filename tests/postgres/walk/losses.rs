@@ -188,7 +188,7 @@ fn find_false_statement(
     history.contradiction_in_state_line(own, failover.earlier_loss.map(|loss| loss.writes), lost)
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn a_loss_that_is_blamed_on_the_wrong_change_is_noticed() {
     let writes = |first: u64, last: u64| WriteIds::from([(1, [(first, last)].into_iter().collect())]);
     let counted = |writes: WriteIds| CountedLoss {

@@ -108,7 +108,7 @@ impl Walk {
     }
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn every_suggestion_has_a_check_that_can_fail() {
     let lone_primary = Server {
         is_primary: true,

@@ -128,7 +128,7 @@ pub(super) struct Fact {
     pub is_absent: bool,
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn every_lesson_and_recipe_is_accounted_for() {
     let mut sources = vec![&LIST.teaches_no_failure];
     sources.extend(LIST.provoked.iter().map(|failure| &failure.sources));
@@ -150,7 +150,7 @@ fn every_lesson_and_recipe_is_accounted_for() {
     );
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn every_failure_has_a_test_and_a_deciding_fact() {
     let tests = all_tests();
     let mut names = BTreeSet::new();
@@ -192,7 +192,7 @@ fn table_row(exception: &Exception) -> String {
     )
 }
 
-#[lab_test]
+#[lab_test(ci)]
 fn manual_lists_the_exceptions() {
     let page = fs::read_to_string(MANUAL_PAGE).unwrap();
     let (before, rest) = page.split_once(TABLE_HEADER).expect("the table of exceptions");

@@ -6,7 +6,7 @@ use replab_data::archive::ArchiveMode;
 use replab_data::nodes::topology::Topology;
 use replab_data::work::writer::WriterPlan;
 
-use super::{Baseline, Difference, Expected, Rule};
+use crate::after_check::{Baseline, Difference, Expected, Rule};
 use crate::support::harness::{DEADLINE, Harness};
 use crate::walk::{TABLE, archive_directory};
 
