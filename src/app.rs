@@ -20,7 +20,7 @@ use lesson_file::FileFollower;
 use recorder::Recorder;
 use replab_cluster::LabStage;
 use replab_cluster::patroni::CANNOT_BE_KEPT;
-use replab_cluster::work::readers::ReaderPlan;
+use replab_cluster::work::reader_plan::ReaderPlan;
 use replab_data::POSTGRES;
 use replab_data::nodes::topology::Topology;
 use replab_data::patroni::PatroniPlan;

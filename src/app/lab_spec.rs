@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use replab_cluster::work::dumps::DumpDirectory;
-use replab_cluster::work::readers::ReaderPlan;
+use replab_cluster::work::reader_plan::ReaderPlan;
 use replab_data::nodes::topology::Topology;
 use replab_data::work::writer::WriterPlan;
 use replab_lab::messages::LabConfig;

@@ -1,5 +1,10 @@
 //! A running lab: receives messages, updates the model and executes its effects, both for the TUI and in headless mode.
 
+mod effects;
+mod endpoints;
+mod requests;
+mod shell_activity;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,6 +39,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::DropGuard;
 
+use self::effects::{WorkloadRequest, forward_workload_requests};
+use self::endpoints::{Routing, route_application_endpoints, routing_targets};
 use crate::app::class::share::{Classroom, seat};
 use crate::app::cmd::run;
 use crate::app::eject;
@@ -51,25 +58,6 @@ pub const TICK: Duration = Duration::from_millis(50);
 
 /// Messages arrive much more often than this, so such a gap means that replab itself was stalled.
 const STALL_THRESHOLD_MS: u64 = 2_000;
-
-/// A request to the writers or readers of the group with this index.
-#[derive(Debug)]
-enum WorkloadRequest {
-    Plan(usize, WriterPlan),
-    Reads(usize, ReadTargets),
-    Burst(usize, u32),
-    MarkedWrite(usize),
-}
-
-/// The servers that client applications are currently routed to, and the pending request for their addresses, if any.
-type Routing = (RoleHolders, Option<EnvRequest>);
-
-#[derive(Debug)]
-struct EnvRequest {
-    request: PendingRequest,
-    passfile: String,
-    journal: Vec<String>,
-}
 
 /// The state of the lab's screen that other programs can see and control.
 #[derive(Debug, Default)]
@@ -187,23 +175,6 @@ impl LabSession {
         Ok(session)
     }
 
-    /// Opens the lab's control socket in this directory.
-    pub fn open_control_socket(&mut self, dir: &Path) -> Result<()> {
-        let description = match self.lab.lesson() {
-            Some(script) if SHIPPED.iter().any(|(name, _)| *name == script.name) => {
-                format!("lesson {}", &script.name[..2])
-            }
-            Some(script) => format!("lesson \"{}\"", script.title),
-            None => {
-                let nodes: usize = self.lab.iter().map(|group| group.nodes.len()).sum();
-                format!("a sandbox of {}", count_with_noun(nodes as u64, "node"))
-            }
-        };
-
-        self.socket = Some(CommandSocket::open(dir, &self.context.id, self.now(), description)?);
-        Ok(())
-    }
-
     /// A handle for an examiner, which controls the lab from its own task.
     pub(crate) fn lab_handle(&self) -> LabHandle {
         self.states.send_replace(Arc::new(self.lab.clone()));
@@ -257,45 +228,6 @@ impl LabSession {
             let marks = self.recorder.as_ref().map_or(&[][..], |recorder| &recorder.index.marks);
             self.classroom
                 .publish_lab_updates(&self.lab, &self.text_screens, marks, &self.context.secrets());
-        }
-    }
-
-    /// Reports the first typing of each turn, so that the lesson can tell the learner's work from the cluster's own.
-    fn report_typing_in_turn(&mut self, at: Stamp) {
-        let inputs = self.context.shell_activity.input_count();
-        let has_typed = std::mem::replace(&mut self.shell_inputs, inputs) != inputs;
-        let is_first = |script: &Script| script.is_learners_turn() && !script.playback.goal.has_learner_input;
-        if has_typed && self.lab.script().is_some_and(is_first) {
-            self.record_and_apply_message(at, Msg::ShellTyping);
-        }
-    }
-
-    /// A task's test waits for the learner's commands, and is repeated after them. A sandbox's predictions allow for writes
-    /// from any open shell.
-    fn report_shell_activity(&mut self, at: Stamp) {
-        if self.context.shell_activity.take_skipped_flush() {
-            self.record_and_apply_message(at, Msg::ShellSkipsFlush);
-        }
-
-        let activity = &self.context.shell_activity;
-        let has_changed = activity.take_change();
-        let Some(script) = self.lab.lesson().filter(|script| !script.experiments().is_empty()) else {
-            let open_node = activity.open_node();
-            let is_news = has_changed || open_node.is_some() != self.lab.shared.other_writers.has_open_shell;
-            if is_news && self.lab.script().is_none() {
-                self.record_and_apply_message(at, Msg::ShellActivity(open_node));
-            }
-            return;
-        };
-
-        // What was typed before the task counts too, because it may have left a transaction open.
-        let has_begun_typing = activity.take_typing() && !script.playback.goal.test.needs_request;
-        let busy_node = activity.busy_node();
-        if has_changed || busy_node != script.playback.goal.test.busy_shell {
-            self.record_and_apply_message(at, Msg::ShellActivity(busy_node));
-        }
-        if has_begun_typing {
-            self.record_and_apply_message(at, Msg::ShellTyping);
         }
     }
 
@@ -373,42 +305,6 @@ impl LabSession {
         }
     }
 
-    /// Sends the presenter's notes to the programs that follow them.
-    fn send_presenter_notes(&self) {
-        let Some(socket) = &self.socket else { return };
-        let mut notes = Notes::for_running_lesson(&self.lab);
-        if let Some(notes) = &mut notes
-            && let Some(projector) = &self.projector
-        {
-            notes.class.clone_from(&projector.class);
-            notes.overlay = projector.overlay.map(str::to_owned);
-        }
-
-        if let Some(class) = self.classroom.class_status()
-            && let Some(notes) = &mut notes
-        {
-            let script = self.lab.script();
-            let vote = script.and_then(|script| class.describe_votes(script));
-            notes.audience = std::iter::once(class.attendance_summary())
-                .chain(vote)
-                .chain(class.teacher_overview_lines())
-                .collect();
-        }
-
-        socket.send_presenter_notes(notes);
-    }
-
-    /// Records which overlay covers the cluster. Returns the key that another program pressed, once.
-    pub(crate) fn sync_overlay_take_remote_key(&mut self, overlay: Option<&'static str>) -> Option<KeyInput> {
-        let projector = self.projector.as_mut()?;
-        let pressed = projector.pressed.take();
-        if projector.overlay != overlay {
-            projector.overlay = overlay;
-            self.send_presenter_notes();
-        }
-        pressed
-    }
-
     /// Submits a command. The journal reports a refusal too, so a caller that shows it may ignore the result.
     pub fn submit(&mut self, mut command: Command, origin: CommandOrigin) -> Submitted {
         self.passwords.mask_command(&mut command);
@@ -424,118 +320,6 @@ impl LabSession {
             self.classroom.record_command(&command);
         }
         submitted
-    }
-
-    fn execute_effect(&mut self, group: usize, mut effect: Effect) {
-        self.passwords.restore(&mut effect);
-        match effect {
-            Effect::Run(id, action) => {
-                let context = Arc::clone(&self.context);
-                tokio::spawn(replab_drive::execute_and_report_action(context, id, action));
-            }
-            Effect::Writer(plan) => self.send_workload_request(WorkloadRequest::Plan(group, plan)),
-            Effect::Readers(targets) => self.send_workload_request(WorkloadRequest::Reads(group, targets)),
-            Effect::Burst(rows) => self.send_workload_request(WorkloadRequest::Burst(group, rows)),
-            Effect::MarkedWrite => self.send_workload_request(WorkloadRequest::MarkedWrite(group)),
-            Effect::FindWrite(id) => {
-                self.search_for_write = id.map(|id| replab_drive::spawn_search_for_write(&self.context, id));
-            }
-            Effect::Heartbeat(node) => self.set_heartbeat(group, node),
-            Effect::Upstream(node, upstream) => {
-                let _ = self.context.set_upstream(&node, upstream.as_ref());
-            }
-            Effect::Of(group, effect) => self.execute_effect(group, *effect),
-            Effect::Exam(trial, conninfo) => {
-                tokio::spawn(shop::run_trial_and_report_grade(self.lab_handle(), trial, conninfo));
-            }
-            Effect::Watch(watch) => {
-                self.watch = watch.map(|(id, query)| replab_drive::spawn_watch(&self.context, id, query));
-            }
-            Effect::ReadWatch(asked_at) => _ = self.context.watch_requests.send_replace(asked_at),
-            Effect::CountTransactions(request) => {
-                let context = Arc::clone(&self.context);
-                tokio::spawn(replab_drive::count_transactions_in_background(context, request));
-            }
-            Effect::ListUnloggedTables(node) => {
-                tokio::spawn(replab_drive::list_emptied_tables(Arc::clone(&self.context), node));
-            }
-            Effect::CheckRows {
-                sides,
-                pair,
-                includes_clients_rows,
-            } => {
-                let context = Arc::clone(&self.context);
-                tokio::spawn(replab_drive::check_rows_in_background(
-                    context,
-                    sides,
-                    pair,
-                    includes_clients_rows,
-                ));
-            }
-            Effect::Query(run, query) => {
-                let context = Arc::clone(&self.context);
-                tokio::spawn(replab_drive::answer_goal_query(context, run, query));
-            }
-            Effect::CheckConfigFiles(run, node) => {
-                let context = Arc::clone(&self.context);
-                tokio::spawn(replab_drive::check_config_files(context, run, node));
-            }
-            Effect::SaveBaseline(run, primary) => {
-                tokio::spawn(replab_drive::save_baseline(Arc::clone(&self.context), run, primary));
-            }
-            Effect::Experiment(run, request) => {
-                tokio::spawn(replab_drive::run_experiment(Arc::clone(&self.context), run, request));
-            }
-            Effect::StoreFull(is_full) => self.context.set_store_full(is_full),
-            Effect::Verify => {
-                let context = Arc::clone(&self.context);
-                tokio::spawn(async move { context.send_to_model(Event::VerifyDue).await });
-            }
-            Effect::CloseSql => replab_drive::close_all_sessions(&self.context),
-            Effect::Answer(number, answer) => {
-                if let Some(socket) = &mut self.socket {
-                    socket.record_command_admission(number, answer);
-                }
-            }
-            Effect::Probe(every_ms) => self.set_probe_interval(group, every_ms),
-        }
-    }
-
-    fn send_workload_request(&self, request: WorkloadRequest) {
-        let _ = self.workload_tx.send(request);
-    }
-
-    /// All nodes are probed at the shortest interval that any group requests.
-    fn set_probe_interval(&mut self, group: usize, every_ms: Option<u64>) {
-        if let Some(every_ms) = every_ms {
-            self.probe_intervals_ms.insert(group, every_ms);
-        } else {
-            self.probe_intervals_ms.remove(&group);
-        }
-
-        self.detector = None;
-        if let Some(&shortest_ms) = self.probe_intervals_ms.values().min() {
-            let every = Duration::from_millis(shortest_ms);
-            let stop = self.context.shutdown.child_token();
-            tokio::spawn(replab_drive::probe_nodes_periodically(
-                Arc::clone(&self.context),
-                every,
-                stop.clone(),
-            ));
-            self.detector = Some(stop.drop_guard());
-        }
-    }
-
-    /// Stops the group's heartbeat, and starts it on `node` if one is given.
-    fn set_heartbeat(&mut self, group: usize, node: Option<NodeName>) {
-        self.heartbeats.remove(&group);
-        if let Some(node) = node
-            && let Ok(control) = self.context.control_connection(&node)
-        {
-            let stop = self.context.shutdown.child_token();
-            replab_observe::spawn_heartbeat(control, group, self.context.idle_mode.clone(), stop.clone());
-            self.heartbeats.insert(group, stop.drop_guard());
-        }
     }
 
     /// Waits for a socket request or a batch of messages, and handles it. Returns whether the screen should be redrawn
@@ -575,93 +359,6 @@ impl LabSession {
             }
         }
         true
-    }
-
-    fn serve_socket_request(&mut self, request: PendingRequest) {
-        if request.action.runs_shell() && self.needs_shell_consent() {
-            return request.answer(Reply::failed(consent::refusal()));
-        }
-
-        let Some(socket) = &mut self.socket else { return };
-        match request.action.clone() {
-            SocketAction::AllowShell => {
-                self.has_shell_consent = true;
-                request.answer(Reply::empty_success());
-            }
-            SocketAction::Command(command) => {
-                let number = socket.register_pending_command(command.clone(), request, &self.lab.shared);
-                _ = self.submit(command, CommandOrigin::External(number));
-            }
-            SocketAction::Env | SocketAction::Shell(..) if self.lab.shared.stage == LabStage::Starting => {
-                self.pending_env_requests.push(request);
-            }
-            SocketAction::Env => match socket.write_passfile(&self.context.application_passfile_text()) {
-                Ok(path) => {
-                    // Like a shell, a program with the servers' addresses may change the cluster unseen.
-                    let lesson = self.lab.lesson();
-                    if lesson.is_some_and(|script| script.allows_detour() && !script.playback.learner_acted) {
-                        self.handle_message(Msg::ShellOpened);
-                    }
-                    let entries = self.lab.shared.journal.entries_since(0);
-                    let journal = entries
-                        .map(|entry| print::journal_line(entry).trim_end().to_owned())
-                        .collect();
-                    let passfile = path.to_string_lossy().into_owned();
-                    self.update_endpoint_routing(Some(EnvRequest {
-                        request,
-                        passfile,
-                        journal,
-                    }));
-                }
-                Err(why) => request.answer(Reply::failed(format!("can't write the password file: {why}"))),
-            },
-            SocketAction::Shell(shell, opened) => {
-                if open_requested_shell(&self.lab, &self.context, shell, opened, request) {
-                    self.handle_message(Msg::ShellOpened);
-                }
-            }
-            SocketAction::Status => {
-                // During a task it counts as a hint. Otherwise it leaves no trace, so that a script may poll.
-                if self.lab.shared.disclosure().hides_causes {
-                    _ = self.submit(WhyCommand::Cluster.into(), CommandOrigin::User);
-                }
-                request.answer(Reply {
-                    status: Some(self.lab.status()),
-                    ..Reply::empty_success()
-                });
-            }
-            SocketAction::Eject(dir) => request.answer(eject::eject_lab(&self.lab, &dir).into()),
-            SocketAction::Share(address) => request.answer(self.classroom.set_sharing_address(&address).into()),
-            SocketAction::Press(key) => match &mut self.projector {
-                Some(projector) => {
-                    projector.pressed = Some(key);
-                    request.answer(Reply::empty_success());
-                }
-                None => request.answer(Reply::failed("this lab has no screen")),
-            },
-            SocketAction::Play(control) => request.answer(self.control_lesson(control)),
-            SocketAction::Answer(index) => {
-                let script = self.lab.script();
-                let position = script.map_or(index, |script| script.shown_position_of_choice(index));
-                request.answer(self.control_lesson(Playback::Answer(position)));
-            }
-        }
-    }
-
-    fn control_lesson(&mut self, control: Playback) -> Reply {
-        let before = self.lab.script().cloned();
-        self.handle_message(Msg::Play(control));
-        if self.lab.script() == before.as_ref() {
-            Reply::failed("no lesson accepts that now")
-        } else {
-            Reply::empty_success()
-        }
-    }
-
-    fn update_endpoint_routing(&mut self, request: Option<EnvRequest>) {
-        let targets = routing_targets(&self.lab);
-        self.targets = Some(targets.clone());
-        let _ = self.routings.send((targets, request));
     }
 
     /// Closes the lab and removes all its resources.
@@ -709,65 +406,5 @@ impl LabSession {
                 Some(event) = self.inbox.recv() => self.handle_message(event.into()),
             }
         }
-    }
-}
-
-/// The nodes that client applications are routed to. They connect to the first group.
-fn routing_targets(lab: &Lab) -> RoleHolders {
-    let group = lab.first_group();
-    // A primary that is frozen or cut off keeps its clients waiting, as it would without a lab.
-    let standby = group
-        .nodes
-        .iter()
-        .find(|node| node.is_responding() && node.is_standby());
-    // Under Patroni, applications reach the node that passes its check, as through a load balancer.
-    let checked = group.patroni.as_ref().and_then(Patroni::node_passing_primary_check);
-    RoleHolders {
-        primary: checked.or(group.primary.as_ref()).cloned(),
-        standby: standby.map(|node| node.name.clone()),
-    }
-}
-
-/// Forwards requests to writers and readers, with the current address of their target.
-async fn forward_workload_requests(context: Arc<Context>, mut requests: mpsc::UnboundedReceiver<WorkloadRequest>) {
-    while let Some(request) = requests.recv().await {
-        match request {
-            WorkloadRequest::Burst(group, n) => context.write_extra_rows(group, n),
-            WorkloadRequest::MarkedWrite(group) => context.write_marked_row(group),
-            WorkloadRequest::Plan(group, plan) => context.set_write_plan(group, &plan).await,
-            WorkloadRequest::Reads(group, targets) => context.set_read_plan(group, &targets).await,
-        }
-    }
-}
-
-/// Points the applications' addresses at each new set of targets, and answers the requests for those addresses.
-async fn route_application_endpoints(context: Arc<Context>, mut routings: mpsc::UnboundedReceiver<Routing>) {
-    while let Some((targets, env_request)) = routings.recv().await {
-        let Some(EnvRequest {
-            request,
-            passfile,
-            journal,
-        }) = env_request
-        else {
-            context.route_endpoints(&targets).await;
-            continue;
-        };
-
-        let reply = match context.ensure_endpoint_addresses(&targets).await {
-            Ok(addresses) => {
-                let variables = if context.has_test_database() {
-                    testdb::env_variables(&addresses, &context.id, &passfile)
-                } else {
-                    run::libpq_env_variables(&addresses, (LESSON_ROLE, DATABASE, &passfile))
-                };
-                Reply {
-                    journal,
-                    rows: variables.into_iter().map(Vec::from).collect(),
-                    ..Reply::empty_success()
-                }
-            }
-            Err(why) => Reply::failed(why.to_string()),
-        };
-        request.answer(reply);
     }
 }

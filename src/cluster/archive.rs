@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Fault, Group, Model};
 
 pub mod archiver;
+mod contents;
 pub mod follow;
 pub mod restorable;
 

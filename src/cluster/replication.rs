@@ -1,6 +1,8 @@
 //! How standbys replicate from their primary, and the commits that wait for them.
 
-pub mod lag;
+mod following;
+mod lag;
+pub mod largest_lag;
 mod rule_description;
 pub mod rule_wording;
 pub mod status;

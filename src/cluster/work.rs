@@ -18,6 +18,7 @@ pub mod loss_status;
 pub mod marked_write;
 pub mod other_writers;
 pub mod read_routing;
+pub mod reader_plan;
 pub mod readers;
 mod reading_age;
 pub mod stale_share;

@@ -37,7 +37,7 @@ use crate::subscriptions::Subscriptions;
 use crate::trace::TraceGeneration;
 use crate::watch::Readers;
 use crate::workload::Clients;
-use crate::{Result, ShellActivity};
+use crate::{Failure, Result, ShellActivity};
 
 #[derive(Clone, Debug)]
 pub(super) struct NodeHandle {
@@ -150,51 +150,6 @@ impl Context {
         lock_ignoring_poison(&self.cluster.settings).clone()
     }
 
-    /// All passwords of this lab.
-    pub fn secrets(&self) -> [&Secret; 5] {
-        let Passwords {
-            control,
-            writer,
-            replication,
-            lesson,
-        } = &self.passwords;
-        [control, writer, replication, lesson, &self.key.secret]
-    }
-
-    /// A line of a log without the lab's passwords, and without those in connection strings.
-    pub(super) fn without_secrets(&self, line: &str) -> String {
-        let mut line = passwords::without_passwords(line);
-        for secret in self.secrets() {
-            line = line.replace(secret.reveal(), passwords::HIDDEN);
-        }
-        line
-    }
-
-    /// The passwords that may be valid on a server of this lab, in the order to try them.
-    pub(super) fn control_passwords(&self) -> Vec<Secret> {
-        vec![self.passwords.control.clone(), self.key.secret.clone()]
-    }
-
-    /// The same passwords, in the order to try them on a copy of the template that has not run yet. Each refused log-in
-    /// costs time and a line in the server's log.
-    pub(super) fn template_passwords(&self) -> Vec<Secret> {
-        vec![self.key.secret.clone(), self.passwords.control.clone()]
-    }
-
-    pub(super) fn sql_privileges(&self, is_lesson: bool) -> Privileges<'_> {
-        if is_lesson {
-            Privileges::Lesson(&self.passwords.lesson)
-        } else {
-            Privileges::Owner
-        }
-    }
-
-    /// The path of a node's password file, as its server sees it.
-    pub(super) fn passfile_path(&self, node: &NodeName) -> String {
-        self.runtime
-            .server_side_path(node, &NodePath::Private(PASSFILE.to_owned()))
-    }
-
     /// Whether standbys keep copies of the slots of other groups' subscriptions. That needs PostgreSQL 17
     /// (docs/reference/facts.md, "Differences between versions").
     pub(super) fn syncs_failover_slots(&self) -> bool {
@@ -268,56 +223,5 @@ impl Context {
     /// Samples all nodes concurrently.
     pub(super) async fn sample_all_nodes(&self) {
         join_all(self.node_names().iter().map(|node| self.sample_node(node))).await;
-    }
-}
-
-/// Why an action failed, as a message for the user, with the next step if known.
-#[derive(Debug, thiserror::Error)]
-pub enum Failure {
-    /// A session's statement didn't get a lock. It may succeed later.
-    #[error("{0}")]
-    Lock(String),
-    /// A node was to become a standby, and won't stream until somebody repairs it or its upstream.
-    #[error("{0}")]
-    BrokenStandby(String),
-    /// A program has failed for this reason, after it has printed these last lines.
-    #[error("{why}: {}", summarize_output(printed))]
-    Program { why: String, printed: String },
-    /// A call to a server failed.
-    #[error(transparent)]
-    Control(#[from] ControlError),
-    #[error("{0}")]
-    Other(String),
-}
-
-impl From<Failure> for ErrorReport {
-    fn from(failure: Failure) -> Self {
-        match failure {
-            Failure::Control(error) => error.into(),
-            Failure::Program { ref why, ref printed } => Self {
-                output: Some(format!("{why}: {printed}")),
-                ..failure.to_string().into()
-            },
-            Failure::Lock(message) | Failure::BrokenStandby(message) | Failure::Other(message) => message.into(),
-        }
-    }
-}
-
-impl From<RuntimeError> for Failure {
-    fn from(error: RuntimeError) -> Self {
-        let hint = error.hint.as_ref().map_or(String::new(), |hint| format!(" ({hint})"));
-        Self::Other(format!("{error}{hint}"))
-    }
-}
-
-impl From<InvalidSetting> for Failure {
-    fn from(error: InvalidSetting) -> Self {
-        Self::Other(error.to_string())
-    }
-}
-
-impl From<std::io::Error> for Failure {
-    fn from(error: std::io::Error) -> Self {
-        Self::Other(error.to_string())
     }
 }

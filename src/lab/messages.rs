@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use replab_cluster::command::{Command, CommandOrigin};
 use replab_cluster::old_rules::OldRule;
 use replab_cluster::work::dumps::DumpDirectory;
-use replab_cluster::work::readers::ReaderPlan;
+use replab_cluster::work::reader_plan::ReaderPlan;
 use replab_data::event::Event;
 use replab_data::experiment::TestFailure;
 use replab_data::failover::Probe;

@@ -2,7 +2,7 @@
 
 use replab_cluster::command::Command;
 use replab_cluster::nodes::watch::comparison::{ComparedRow, Comparison};
-use replab_cluster::replication::lag::LargestLag;
+use replab_cluster::replication::largest_lag::LargestLag;
 use replab_cluster::symptom::Symptom;
 use replab_cluster::work::stale_share::StaleShare;
 use replab_control::diagnosis::situation::{Situation, Trouble};

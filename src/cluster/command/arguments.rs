@@ -20,7 +20,7 @@ use replab_data::work::comparison::ComparisonSubject;
 use replab_data::work::exam::Trial;
 
 use crate::command::PatroniSetting;
-use crate::work::readers::ReaderPlan;
+use crate::work::reader_plan::ReaderPlan;
 
 /// A type that an argument can have.
 pub(crate) trait Argument: Sized {

@@ -7,7 +7,7 @@ use replab_data::work::writer::Rate;
 
 use crate::command::facts::CommandFacts;
 use crate::command::syntax::spellings;
-use crate::work::readers::{ReadRoute, ReaderPlan};
+use crate::work::reader_plan::{ReadRoute, ReaderPlan};
 
 /// A command for the clients.
 #[derive(Clone, Debug, PartialEq)]

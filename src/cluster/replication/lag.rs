@@ -11,43 +11,6 @@ use crate::{Cluster, Group, Model, Node};
 /// Up to five heartbeats of 200 bytes may be in transit to a standby that is up to date.
 const HEARTBEATS_IN_TRANSIT_BYTES: u64 = 1_024;
 
-/// How far the slowest standby or subscriber is behind.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LargestLag {
-    /// No server follows the primary.
-    NoFollower,
-    Unknown,
-    Bytes(u64),
-    /// In a lab of several groups, whose positions can't be compared: the lag as a time, in microseconds.
-    Micros(u64),
-}
-
-impl LargestLag {
-    /// Its bytes or microseconds.
-    pub(crate) fn amount(self) -> Option<u64> {
-        match self {
-            Self::Bytes(amount) | Self::Micros(amount) => Some(amount),
-            Self::NoFollower | Self::Unknown => None,
-        }
-    }
-}
-
-impl Cluster {
-    /// The largest lag of all groups. One whose primary doesn't respond has none, so it only counts if no other has one.
-    pub fn largest_lag(&self) -> LargestLag {
-        let has_primary = |model: &Model| model.primary_node().is_some_and(Node::is_responding);
-        let lags = self
-            .iter()
-            .filter(has_primary)
-            .map(|model| model.largest_lag(&model.lags()));
-        let largest = lags.max_by_key(|lag| (*lag == LargestLag::Unknown, lag.amount()));
-        if largest == Some(LargestLag::NoFollower) && !self.iter().all(|model| has_primary(&model)) {
-            return LargestLag::Unknown;
-        }
-        largest.unwrap_or(LargestLag::Unknown)
-    }
-}
-
 impl StandbyStatus {
     /// The position up to which it has the WAL on disk, replayed or not.
     pub fn received(&self) -> Option<Lsn> {
@@ -57,22 +20,6 @@ impl StandbyStatus {
     /// Bytes of WAL that it hasn't received; None if unknown.
     pub fn unreceived_bytes(&self) -> Option<u64> {
         Some(self.wal?.bytes_ahead_of(self.received()?))
-    }
-}
-
-impl Group {
-    /// Whether the lab has made this node its primary since its last sample, which still shows a standby.
-    pub fn is_just_promoted(&self, node: &Node) -> bool {
-        let is_unsampled =
-            |change: &PrimaryChange| change.new == node.name && node.sample_started_at() < Some(change.at);
-        node.is_standby() && node.is_running() && self.last_promotion().is_some_and(is_unsampled)
-    }
-
-    /// The second primary from which a standby gets its WAL, directly or through other standbys.
-    pub fn rival_followed_by(&self, standby: &Node) -> Option<&Node> {
-        let upstreams = std::iter::successors(self.upstream_of(standby), |node| self.upstream_of(node));
-        let source = upstreams.take(self.nodes.len()).find(|node| !node.is_standby())?;
-        self.rival_primaries().find(|rival| rival.name == source.name)
     }
 }
 
@@ -97,44 +44,6 @@ impl Model<'_> {
             status.idle = false;
         }
         status
-    }
-
-    /// `standbys` are this group's [`Self::lags`].
-    pub(crate) fn largest_lag(self, standbys: &[StandbyStatus]) -> LargestLag {
-        if self.primary_node().is_none_or(|primary| !primary.is_responding()) {
-            return LargestLag::Unknown;
-        }
-
-        let (lags, with_unit): (_, fn(u64) -> LargestLag) = if self.group_name.is_some() {
-            (self.lags_in_micros(standbys), LargestLag::Micros)
-        } else {
-            let lags = standbys.iter().map(|status| self.bytes_behind(status));
-            (lags.collect(), LargestLag::Bytes)
-        };
-
-        match lags.iter().max() {
-            None => LargestLag::NoFollower,
-            Some(Some(largest)) if !lags.contains(&None) => with_unit(*largest),
-            Some(_) => LargestLag::Unknown,
-        }
-    }
-
-    /// The lag of each standby, and of each subscriber that responds; None where it is unknown.
-    fn lags_in_micros(self, standbys: &[StandbyStatus]) -> Vec<Option<u64>> {
-        let of_standbys = standbys.iter().map(|status| {
-            let silent_ms = self.stale_sample_age_ms(self.node(&status.name)?);
-            match (silent_ms, &status.link) {
-                (Some(ms), _) | (None, &LinkStatus::LastKnown { ms, .. }) => Some(ms * 1_000),
-                (None, _) => u64::try_from(status.lag_us?).ok(),
-            }
-        });
-
-        let subscriptions = self
-            .shared
-            .drawn_subscriptions()
-            .filter(|status| Some(&status.from) == self.group_name.as_ref())
-            .filter(|status| status.state != SubscriptionState::Unseen);
-        of_standbys.chain(subscriptions.map(|status| status.lag_us)).collect()
     }
 
     /// A standby's status, with `wal`, `behind`, `lag_us` and `idle` relative to the primary. One that follows a second
@@ -209,21 +118,6 @@ impl Model<'_> {
             .zip(status.stages[3])
             .map(|(wal, replay)| wal.bytes_ahead_of(replay));
         (status, upstream_status.is_some())
-    }
-
-    /// Whether a standby has replayed nothing that the history of `source` lacks, as far as the lab knows.
-    pub fn can_follow(self, node: &Node, source: &Node) -> bool {
-        if self.has_diverged_from(node, Some(source)) {
-            return false;
-        }
-
-        let history = self.history_of(source);
-        let fork = history
-            .iter()
-            .skip_while(|entry| Some(entry.index) != node.history)
-            .nth(1)
-            .and_then(|e| e.fork);
-        fork.is_none_or(|fork| node.sample.as_ref().is_none_or(|s| s.replayed.unwrap_or(s.wal) <= fork))
     }
 
     /// While no primary runs: each standby against the one that has received the most WAL, by what each reports itself.

@@ -22,7 +22,7 @@ use crate::work::client_log::ClientLog;
 use crate::work::durability_guarantee::RuleCoverage;
 use crate::work::ledger::Ledger;
 use crate::work::other_writers::Authors;
-use crate::work::readers::ReaderPlan;
+use crate::work::reader_plan::ReaderPlan;
 use crate::{Cluster, LabStage, ModelMut, Node, Writer};
 
 /// Sets up the groups of `Shared::topology` with these clients, and starts bring-up.

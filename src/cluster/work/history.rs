@@ -56,7 +56,7 @@ pub struct ChartPoint {
     pub is_blocked: bool,
     /// One for each standby, in the order of the nodes.
     pub lags: Vec<StandbyLag>,
-    /// The amount of the [`LargestLag`](crate::replication::lag::LargestLag).
+    /// The amount of the [`LargestLag`](crate::replication::largest_lag::LargestLag).
     pub largest_lag: Option<u64>,
     /// Percentage of stale reads, if clients read.
     pub stale: Option<f64>,

@@ -6,7 +6,7 @@ use replab_data::nodes::topology::RegionName;
 use replab_data::work::reads::ReadTargets;
 
 use crate::effect::Effect;
-use crate::work::readers::{ReadRoute, ReaderPlan};
+use crate::work::reader_plan::{ReadRoute, ReaderPlan};
 use crate::{LabStage, Model, ModelMut, Node};
 
 /// The readers change to a fresher standby only if it is ahead by more than this. Otherwise they would change at each

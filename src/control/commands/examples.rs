@@ -9,7 +9,7 @@ use replab_cluster::command::{
     Command, CompareCommand, ExamCommand, HandoverCommand, LabCommand, LinkCommand, MemberCommand, NodeCommand,
     RestoreCommand, SharedRowsCommand, SubscriptionCommand, WatchCommand, WorkloadCommand,
 };
-use replab_cluster::work::readers::ReadRoute;
+use replab_cluster::work::reader_plan::ReadRoute;
 use replab_data::NodeName;
 use replab_data::action::{PowerAction, RejoinMethod};
 use replab_data::network::links::{LinkFaultKind, LinkSelector};

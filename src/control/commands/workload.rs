@@ -2,7 +2,7 @@
 
 use replab_cluster::command::{CommandOrigin, WorkloadCommand};
 use replab_cluster::effect::Effect;
-use replab_cluster::work::readers::{ReadRoute, ReaderPlan};
+use replab_cluster::work::reader_plan::{ReadRoute, ReaderPlan};
 use replab_cluster::{Model, ModelMut, Node};
 use replab_data::NodeName;
 use replab_data::text::{count_with_noun, format_bytes};

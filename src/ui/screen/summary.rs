@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::style::Style;
 use ratatui::text::Line;
-use replab_cluster::replication::lag::LargestLag;
+use replab_cluster::replication::largest_lag::LargestLag;
 use replab_cluster::replication::takeover::Takeover;
 use replab_cluster::work::commit_cost::Latency;
 use replab_cluster::work::loss_estimate::LossEstimate;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use replab_cluster::replication::lag::LargestLag;
+use replab_cluster::replication::largest_lag::LargestLag;
 use replab_cluster::work::commit_cost::Latency;
 use replab_cluster::work::marked_write::Visibility;
 use replab_control::diagnosis::clients::ClientsState;

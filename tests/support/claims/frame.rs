@@ -4,7 +4,7 @@ use replab_cluster::Node;
 use replab_cluster::incident::lanes::{LaneOwner, LaneState};
 use replab_cluster::nodes::watch::comparison::{Comparison, Presence};
 use replab_cluster::primaries::subscriptions::SubscriptionStatus;
-use replab_cluster::replication::lag::LargestLag;
+use replab_cluster::replication::largest_lag::LargestLag;
 use replab_cluster::replication::waiting_commits::BlockedCommit;
 use replab_cluster::symptom::Symptom;
 use replab_cluster::work::commit_cost::Latency;

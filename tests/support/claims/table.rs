@@ -1,7 +1,7 @@
 //! The claims that a frame alone can contradict.
 
 use replab_cluster::incident::lanes::LaneState;
-use replab_cluster::replication::lag::LargestLag;
+use replab_cluster::replication::largest_lag::LargestLag;
 use replab_cluster::work::commit_cost::Latency;
 use replab_cluster::work::loss_status::Loss;
 use replab_cluster::work::marked_write::Visibility;
