@@ -217,7 +217,7 @@ fn primary_sampled_since(model: LabModel, since: Stamp) -> bool {
 /// behind on purpose aren't awaited.
 fn is_caught_up(model: LabModel, written: Option<Lsn>) -> bool {
     let has_replayed = |status: &StandbyStatus| {
-        let [_sent, _written, _flushed, replayed] = status.stages;
+        let replayed = status.stages.replayed;
         matches!(status.link, LinkStatus::Connected(_)) && replayed >= written
     };
     let stays_behind = |node: &Node| {

@@ -17,3 +17,7 @@ pub(crate) const INTERRUPTED: u8 = 130;
 pub(crate) const BROKEN_PIPE: u8 = 141;
 /// Ended by SIGTERM.
 pub(crate) const TERMINATED: u8 = 143;
+
+pub(crate) fn is_from_signal(code: u8) -> bool {
+    code >= HUNG_UP
+}

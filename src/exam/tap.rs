@@ -21,6 +21,7 @@ use replab_relay::{faults, packet_drop};
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -256,69 +257,70 @@ impl TapConnection {
         let mut server_stream = TcpStream::connect(address).await?;
         client_stream.set_nodelay(true).and(server_stream.set_nodelay(true))?;
 
-        let (mut requests, mut to_program) = client_stream.split();
-        let (mut responses, mut to_server) = server_stream.split();
-
-        let up = async {
-            let mut chunk = vec![0; CHUNK];
-            while let count @ 1.. = requests.read(&mut chunk).await? {
-                let (events, is_accepted) = {
-                    let mut conversation = lock_ignoring_poison(&self.conversation);
-                    let events = conversation.on_client_bytes(&chunk[..count]);
-                    (events, conversation.has_server_answered())
-                };
-
-                // A server that accepts a connection during its shutdown waits a minute for the first packet, so that
-                // one is never held.
-                if !is_accepted {
-                    self.record(events);
-                } else if self.trigger_trap(events).is_some() {
-                    self.wait_for_network(|network| !network.holds).await;
-                }
-
-                // A failed write doesn't end the connection, because the server's final messages may still be in
-                // flight.
-                let _ = to_server.write_all(&chunk[..count]).await;
-            }
-            Ok(())
-        };
-
-        let down = async {
-            let mut chunk = vec![0; CHUNK];
-            let mut forward = Vec::new();
-            while let count @ 1.. = responses.read(&mut chunk).await? {
-                let (events, is_committing) = {
-                    let mut conversation = lock_ignoring_poison(&self.conversation);
-                    let events = conversation.on_server_bytes(&chunk[..count], &mut forward);
-                    (events, conversation.is_committing())
-                };
-
-                match self.trigger_trap(events) {
-                    None if is_committing => continue,
-                    None => {}
-                    Some(Trap::CutAfterCommit) => self.taps.set_packet_dropping(to_program.as_ref(), true),
-                    Some(Trap::HoldTransaction | Trap::HoldRequest) => {
-                        self.wait_for_network(|network| !network.holds).await;
-                    }
-                    Some(Trap::LoseCommit(_)) => {
-                        self.wait_for_network(|network| !network.holds).await;
-                        break;
-                    }
-                }
-
-                to_program.write_all(&forward).await?;
-                forward.clear();
-            }
-            Ok(())
-        };
-
+        let (requests, to_program) = client_stream.split();
+        let (responses, to_server) = server_stream.split();
         tokio::select! {
-            done = up => done,
-            done = down => done,
+            done = self.forward_requests(requests, to_server) => done,
+            done = self.forward_responses(responses, to_program) => done,
         }
     }
 
-    /// Records events and returns the trap that they triggered.
+    async fn forward_requests(&self, mut requests: ReadHalf<'_>, mut to_server: WriteHalf<'_>) -> io::Result<()> {
+        let mut chunk = vec![0; CHUNK];
+        while let count @ 1.. = requests.read(&mut chunk).await? {
+            let (events, has_server_answered) = {
+                let mut conversation = lock_ignoring_poison(&self.conversation);
+                let events = conversation.on_client_bytes(&chunk[..count]);
+                (events, conversation.has_server_answered())
+            };
+
+            // A server that accepts a connection during its shutdown waits a minute for the first packet, so that
+            // one is never held.
+            if !has_server_answered {
+                self.record(events);
+            } else if self.trigger_trap(events).is_some() {
+                self.wait_for_network(|network| !network.holds).await;
+            }
+
+            // A failed write doesn't end the connection, because the server's final messages may still be in
+            // flight.
+            let _ = to_server.write_all(&chunk[..count]).await;
+        }
+        Ok(())
+    }
+
+    async fn forward_responses(&self, mut responses: ReadHalf<'_>, mut to_program: WriteHalf<'_>) -> io::Result<()> {
+        let mut chunk = vec![0; CHUNK];
+        let mut unsent = Vec::new();
+        while let count @ 1.. = responses.read(&mut chunk).await? {
+            let (events, is_committing) = {
+                let mut conversation = lock_ignoring_poison(&self.conversation);
+                let events = conversation.on_server_bytes(&chunk[..count], &mut unsent);
+                (events, conversation.is_committing())
+            };
+
+            match self.trigger_trap(events) {
+                // The reply to a commit is held until it is complete, so that a trap can withhold all of it.
+                None if is_committing => continue,
+                None => {}
+                Some(Trap::CutAfterCommit) => self.taps.set_packet_dropping(to_program.as_ref(), true),
+                Some(Trap::HoldTransaction | Trap::HoldRequest) => {
+                    self.wait_for_network(|network| !network.holds).await;
+                }
+                Some(Trap::LoseCommit(_)) => {
+                    self.wait_for_network(|network| !network.holds).await;
+                    break;
+                }
+            }
+
+            to_program.write_all(&unsent).await?;
+            unsent.clear();
+        }
+        Ok(())
+    }
+
+    /// Records events. If they trigger the trap, it starts the cut or the hold, and returns the trap. A commit whose
+    /// reply the trap loses is recorded as withheld.
     fn trigger_trap(&self, mut events: Vec<WireEvent>) -> Option<Trap> {
         let commit_effect = |event: &WireEvent| {
             if let WireEvent::Committed(commit) = event {

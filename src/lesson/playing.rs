@@ -1,14 +1,14 @@
 //! Plays a lesson: after each message, `advance_lesson` runs its steps until one has to wait.
 //!
-//! `scenario` parses a lesson file into steps (`lessons/script/step.rs`), and dry-runs their commands on a model
+//! `scenario` parses a lesson file into steps (`lesson/script/step.rs`), and dry-runs their commands on a model
 //! without servers (`scenario/flow.rs`). A `Script` holds the steps, their results and the current position. Nothing
-//! here blocks: a function that plays a step returns true if the lesson has moved, or false to wait for the next
-//! message.
+//! here blocks: a function that plays a step returns true if the lesson should be polled again at once, or false to
+//! wait for the next message.
 //!
 //! # Terms
 //!
 //! - A lesson is *interactive* while someone is reading it. In a headless run, texts and questions don't wait.
-//! - A *check* waits for a condition (`lessons/condition/quantities.rs`) to hold within a time limit.
+//! - A *check* waits for a condition (`lesson/condition/quantities.rs`) to hold within a time limit.
 //! - A *turn* is a command that the learner is asked to run. `ui/input/bindings/instructions.rs` finds its key, and
 //!   `control/commands/by_hand.rs` supplies the equivalent shell commands.
 //! - A *task* consists of a text, the steps of the lab's solution, and a *goal*. An interactive lesson skips the
@@ -75,6 +75,7 @@ pub use repair_check::{on_shell_activity, on_shell_typing, on_test_result};
 pub use screens::on_watch_read;
 pub use your_turn::{on_shell_opened, on_user_command, record_learners_command};
 
+use replab_cluster::command::Command;
 use replab_cluster::decisions::Decision;
 use replab_cluster::effect::Effect;
 use replab_cluster::journal::{Actor, EntryKind, JournalEntry};
@@ -148,15 +149,12 @@ impl<'a> LessonRunner<'a> {
         let now = self.now();
         self.script.playback.started_at.get_or_insert(now);
         while !self.script.is_over() {
+            // After a revision has changed the steps that have run, the user must have them replayed first.
             if self.script.playback.outdated.is_some() {
                 return;
             }
 
-            self.script.record_chapter(now);
-            if self.script.playback.scenes.len() < self.script.playback.chapter_starts.len() {
-                let scene = self.cluster.cluster_summary();
-                self.script.playback.scenes.push(scene);
-            }
+            self.record_chapter_start();
             if self.is_ahead_of_recording() || !self.try_complete_step() {
                 return;
             }
@@ -168,14 +166,21 @@ impl<'a> LessonRunner<'a> {
         }
     }
 
-    /// Plays the current step as far as it goes now. Returns whether the lesson has moved.
+    /// If the current step begins a chapter, notes the time and the cluster's state for the report.
+    fn record_chapter_start(&mut self) {
+        self.script.record_chapter(self.now());
+        let playback = &mut self.script.playback;
+        if playback.scenes.len() < playback.chapter_starts.len() {
+            playback.scenes.push(self.cluster.cluster_summary());
+        }
+    }
+
+    /// Plays the current step as far as it goes now.
     fn try_complete_step(&mut self) -> bool {
         if let StepProgress::Refreshing { detail, wording, .. } = self.script.playback.progress.clone() {
             return self.poll_refreshing_text(detail, wording);
         }
 
-        let commands_done = self.script.playback.progress.command_or_attempt_index();
-        let is_watching = matches!(self.script.playback.progress, StepProgress::Watching { .. });
         if self.current_step().is_solution && !self.is_left_to_the_learner() {
             self.script.record_given_away();
         }
@@ -194,13 +199,8 @@ impl<'a> LessonRunner<'a> {
             StepKind::Say(_) | StepKind::Observe(_) => self.poll_text_step(String::new()),
             StepKind::Ask(question) => self.poll_question_step(&question),
             StepKind::Reveal(question_step) => self.poll_text_step(self.script.describe_answer(question_step)),
-            StepKind::Do(_) | StepKind::Together(_) if self.waits_for_learner() => self.finish_if_target_is_reached(),
-            StepKind::Do(_) | StepKind::Together(_) if is_watching => self.poll_target_state(),
-            StepKind::Do(commands) if commands_done < commands.len() => {
-                self.run_commands(std::slice::from_ref(&commands[commands_done]))
-            }
-            StepKind::Together(commands) if commands_done == 0 => self.run_commands(&commands),
-            StepKind::Do(_) | StepKind::Together(_) => self.on_action_succeeded(String::new()),
+            StepKind::Do(commands) => self.poll_action_step(commands.chunks(1)),
+            StepKind::Together(commands) => self.poll_action_step(std::iter::once(&commands[..])),
             StepKind::Expect { .. } if self.script.playback.has_given_up => {
                 self.finish_step(true, "not checked".to_owned())
             }
@@ -215,7 +215,23 @@ impl<'a> LessonRunner<'a> {
         }
     }
 
-    /// Lets the current step wait in this state. Returns false, since the lesson hasn't moved.
+    /// Runs a step's commands, one batch after the other. In a turn, it waits for the learner first.
+    fn poll_action_step<'c>(&mut self, mut batches: impl Iterator<Item = &'c [Command]>) -> bool {
+        if self.waits_for_learner() {
+            return self.finish_if_target_is_reached();
+        }
+        let progress = &self.script.playback.progress;
+        if matches!(progress, StepProgress::Watching { .. }) {
+            return self.poll_target_state();
+        }
+
+        match batches.nth(progress.command_or_attempt_index()) {
+            Some(commands) => self.run_commands(commands),
+            None => self.on_action_succeeded(String::new()),
+        }
+    }
+
+    /// Lets the current step wait in this state.
     fn keep_step_waiting(&mut self, progress: StepProgress) -> bool {
         self.script.playback.progress = progress;
         false
@@ -229,7 +245,7 @@ impl<'a> LessonRunner<'a> {
         self.finish_step(true, String::new())
     }
 
-    /// Ends the current step, and goes to the next.
+    /// Proposes to end the current step. A live lab then goes to the next, and a replay does once its recording has.
     fn finish_step(&mut self, ok: bool, detail: String) -> bool {
         self.finish_with_summary(ok, detail, String::new())
     }
@@ -244,7 +260,7 @@ impl<'a> LessonRunner<'a> {
         };
         let step = self.script.playback.at;
         if self.decide(Decision::StepEnded { step, ok }).is_some() {
-            self.end_step(result);
+            self.apply_step_end(result);
         } else {
             self.wait_for_recording(Some(result));
         }
@@ -255,26 +271,14 @@ impl<'a> LessonRunner<'a> {
         self.cluster.shared.decisions.decide(proposal)
     }
 
-    fn end_step(&mut self, mut result: StepResult) {
+    /// Stores the current step's result, and goes to the next step.
+    fn apply_step_end(&mut self, mut result: StepResult) {
         result.ms = self.now().ms_since(self.step_started_at());
         result.after = self.cluster.shared.journal.total_entries_written();
         if !result.ok {
-            let name = self.current_step().name_for_result(false);
-            let text = if result.detail.starts_with(name) {
-                result.detail.clone()
-            } else {
-                format!("{name}: {}", result.detail)
-            };
-            self.log_to_journal(Tone::Bad, text);
+            self.log_failed_step(&result.detail);
         }
-
-        let step = self.current_step();
-        let conditions = step.conditions().iter().chain(&step.holds);
-        let sessions: Vec<NodeName> = conditions.filter_map(Condition::session_argument).cloned().collect();
-        for session in &sessions {
-            self.cluster.shared.session_checked(session);
-        }
-
+        self.mark_sessions_as_checked();
         if self.has_step_failed() {
             self.script.playback.mistake = None;
         }
@@ -282,8 +286,32 @@ impl<'a> LessonRunner<'a> {
             self.begin_text_screen(self.script.playback.at);
         }
 
+        self.script.playback.results.push(result);
+        self.go_to_next_step();
+    }
+
+    fn log_failed_step(&mut self, detail: &str) {
+        let name = self.current_step().name_for_result(false);
+        let text = if detail.starts_with(name) {
+            detail.to_owned()
+        } else {
+            format!("{name}: {detail}")
+        };
+        self.log_to_journal(Tone::Bad, text);
+    }
+
+    /// Notes that the current step has looked at the SQL sessions which its conditions name.
+    fn mark_sessions_as_checked(&mut self) {
+        let step = self.current_step();
+        let conditions = step.conditions().iter().chain(&step.holds);
+        let sessions: Vec<NodeName> = conditions.filter_map(Condition::session_argument).cloned().collect();
+        for session in &sessions {
+            self.cluster.shared.session_checked(session);
+        }
+    }
+
+    fn go_to_next_step(&mut self) {
         let script = &mut *self.script;
-        script.playback.results.push(result);
         if !script.is_fast_forwarding()
             && let Some(id) = script.current_step_id()
         {
@@ -305,7 +333,10 @@ impl<'a> LessonRunner<'a> {
 
     /// Like [`Self::fail_step_and_end_lesson`], but first offers a rebuild if the user may be the cause.
     fn fail_step_or_offer_rebuild(&mut self, why: String) -> bool {
-        !self.offer_rebuild_for_detour(&why) && self.fail_step_and_end_lesson(why)
+        if self.offer_rebuild_for_detour(&why) {
+            return false;
+        }
+        self.fail_step_and_end_lesson(why)
     }
 
     /// Ends the lesson, because its next texts would be wrong. It continues for a learner who has given up a task: they
@@ -323,10 +354,8 @@ impl<'a> LessonRunner<'a> {
         script.playback.at = steps;
         script.playback.jump = None;
         if let Some(step) = script.fatal_step_index().map(|at| at + 1) {
-            let text = format!(
-                "the lesson stops here, at step {step} of {steps}, because the remaining text would \
-                                be wrong"
-            );
+            let text =
+                format!("the lesson stops here, at step {step} of {steps}, because the remaining text would be wrong");
             self.log_to_journal(Tone::Bad, text);
         }
     }

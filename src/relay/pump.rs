@@ -122,6 +122,7 @@ impl RelayedConnection<'_> {
             }
 
             let may_read = line.has_capacity(current.slow);
+            // While the throttle has no tokens, the error says when it will.
             let allowed = bucket.available_bytes(current.rate, CHUNK);
             let wait_for_tokens = async {
                 if let Err(when) = allowed {
@@ -137,10 +138,7 @@ impl RelayedConnection<'_> {
                 written = write_when_due(&mut to, &line), if !line.is_empty() => {
                     // The other direction detects the error itself, after delivering what is still in flight.
                     let Ok(count) = written else { return Ok(()) };
-                    if let Some((_, Some(bytes))) = line.peek_next_segment() {
-                        let times = line.next_read_at().map(|read_at| [read_at, Instant::now()]);
-                        self.record_traffic(direction, &bytes[..count], times);
-                    }
+                    self.record_delayed_traffic(direction, &line, count);
                     if let Some(Segment::End(end)) = line.advance(count) {
                         end?;
                         return close_for_writing(&mut to).await;
@@ -148,31 +146,43 @@ impl RelayedConnection<'_> {
                 }
                 read = from.read(&mut chunk[..allowed.unwrap_or(0)]), if may_read && allowed.is_ok() => match read {
                     Ok(count @ 1..) => {
-                        let read_at = self.link.trace.is_on().then(Instant::now);
                         bucket.consume(current.rate, count);
-
-                        // Write immediately if there is no delay and nothing is queued.
-                        let is_direct = current.slow.is_none() && line.is_empty();
-                        let written = if is_direct && !faults.has_changed().unwrap_or(true) {
-                            to.write(&chunk[..count]).now_or_never()
-                        } else {
-                            None
-                        };
-
-                        // What wasn't written, for whatever reason, is tried again from the line.
-                        let sent = written.and_then(io::Result::ok).unwrap_or(0);
-                        // A time taken after the write would be late: the receiver that it wakes may get this thread's
-                        // CPU.
-                        self.record_traffic(direction, &chunk[..sent], read_at.map(|at| [at, at]));
-                        if sent < count {
-                            let read_at = read_at.unwrap_or_else(Instant::now);
-                            line.push(Segment::Bytes(chunk[sent..count].to_vec(), read_at), current.slow);
+                        let has_same_faults = !faults.has_changed().unwrap_or(true);
+                        let may_skip_line = current.slow.is_none() && line.is_empty() && has_same_faults;
+                        let direct = may_skip_line.then_some(&mut to);
+                        if let Some(rest) = self.forward_at_once(direction, &chunk[..count], direct) {
+                            line.push(rest, current.slow);
                         }
                     }
                     end => line.push(Segment::End(end.map(drop)), current.slow),
                 },
                 () = wait_for_tokens, if may_read && allowed.is_err() => {}
             }
+        }
+    }
+
+    /// Writes as much of what was just read as `to` takes without waiting. Returns the rest, for the delay line.
+    fn forward_at_once(
+        &self,
+        direction: Direction,
+        bytes: &[u8],
+        to: Option<&mut (impl AsyncWrite + Unpin)>,
+    ) -> Option<Segment> {
+        // A time taken after the write would be late: the receiver that it wakes may get this thread's CPU.
+        let read_at = self.link.trace.is_on().then(Instant::now);
+        let written = to.and_then(|to| to.write(bytes).now_or_never());
+        // A write that has failed is tried again from the line.
+        let (sent, rest) = bytes.split_at(written.and_then(io::Result::ok).unwrap_or(0));
+
+        self.record_traffic(direction, sent, read_at.map(|at| [at, at]));
+        (!rest.is_empty()).then(|| Segment::Bytes(rest.to_vec(), read_at.unwrap_or_else(Instant::now)))
+    }
+
+    /// Records that the first `count` bytes of the line's next segment have been written.
+    fn record_delayed_traffic(&self, direction: Direction, line: &DelayLine, count: usize) {
+        if let Some((_, Some(bytes))) = line.peek_next_segment() {
+            let times = line.next_read_at().map(|read_at| [read_at, Instant::now()]);
+            self.record_traffic(direction, &bytes[..count], times);
         }
     }
 

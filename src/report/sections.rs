@@ -486,7 +486,7 @@ fn reads_section(model: LabModel) -> ReportSection {
     section(
         &title_with_group_name("Reads", model),
         &head,
-        model.readers.nodes.iter().map(row),
+        model.readers.totals_by_node.iter().map(row),
     )
 }
 

@@ -258,7 +258,7 @@ fn stale_reads_are_reported_without_flapping_until_their_cure() {
 
     let mut shares = Vec::new();
     replay("stale-reads", 3, |lab, _| {
-        shares.extend(lab.groups[0].readers.latest.share());
+        shares.extend(lab.groups[0].readers.last_seconds.share());
     });
     shares.dedup();
     let halves = shares.iter().filter(|share| **share == StaleShare::Half).count();

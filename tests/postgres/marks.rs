@@ -104,8 +104,9 @@ async fn stale_reads_end_with_their_cure(mut harness: Harness) {
     for command in ["readers 2", "set recovery_min_apply_delay 300ms on s1"] {
         harness.command(command).await;
     }
-    let has_share =
-        |is_wanted: fn(StaleShare) -> bool| move |model: LabModel| model.readers.latest.share().is_some_and(is_wanted);
+    let has_share = |is_wanted: fn(StaleShare) -> bool| {
+        move |model: LabModel| model.readers.last_seconds.share().is_some_and(is_wanted)
+    };
     harness
         .until_true("stale reads", has_share(StaleShare::is_notable))
         .await;

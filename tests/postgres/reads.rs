@@ -131,7 +131,7 @@ async fn stale_read_counts_match_psql(mut harness: Harness) {
             .is_some_and(|tally| tally.evaluated_read_count() >= 400)
     };
     harness.until_true("reads of the new primary", reads_there).await;
-    let there = harness.model().readers.nodes[&now].clone();
+    let there = harness.model().readers.totals_by_node[&now].clone();
     let pairs = 4 * missing.len() as u64;
     assert!(
         there.stale == 0 && (1..=pairs).contains(&there.went_back_in_time),

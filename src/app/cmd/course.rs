@@ -42,72 +42,90 @@ pub(crate) async fn run(common: &GlobalOptions, dir: &Path, lessons: &[String], 
     check_outputs(dir, &lessons)?;
     fs::create_dir_all(dir).wrap_err_with(|| format!("can't create {}", dir.display()))?;
 
-    let mut written = Vec::<Scenario>::new();
+    let mut published = Vec::new();
     let mut worst = exit::OK;
-
     for (name, lesson) in names.iter().zip(lessons) {
-        let (code, recorded) = match from {
-            Some(from) => (exit::OK, read_recording(from, &lesson.script)),
-            None => record_lesson_if_outdated(common, name, read_recording(dir, &lesson.script)).await?,
-        };
-        if code >= exit::HUNG_UP {
-            return Ok(code);
-        }
-
-        let is_success = |recorded: &Recording| recorded.end.lesson().is_some_and(finished_without_failures);
-        if let Some(recorded) = recorded
-            .as_ref()
-            .filter(|recorded| code == exit::OK && is_success(recorded))
-        {
-            publish_recording(dir, &lesson.script, recorded)?;
-            written.push(lesson);
-        } else {
-            let why = match from {
-                Some(from) => format!(
-                    "{} is not a successful run of that lesson",
-                    from.join(recording_file_name(&lesson.script)).display()
-                ),
-                None => describe_failure(recorded.as_ref()),
-            };
-            print::print_message(&format!("no page for {name}: {why}"))?;
-            worst = worst.max(code).max(exit::FAILED);
-        }
-    }
-
-    let is_written = |name: &str| written.iter().any(|lesson| lesson.script.file_stem() == name);
-    // Pages of earlier runs stay in the index.
-    let has_page = |name: &str| is_written(name) || dir.join(format!("{name}.html")).exists();
-    let with_page = course
-        .lessons
-        .iter()
-        .zip(&course_files)
-        .filter(|(lesson, _)| has_page(&lesson.name));
-
-    let mut listed: Vec<IndexEntry> = with_page
-        .map(|(lesson, file)| IndexEntry {
-            lesson: Some(lesson),
-            file,
-        })
-        .collect();
-
-    for file in &written {
-        let stem = file.script.file_stem();
-        match listed.iter_mut().find(|entry| entry.file.script.file_stem() == stem) {
-            Some(entry) => entry.file = file,
-            None => listed.push(IndexEntry { lesson: None, file }),
+        match publish_run_of_lesson(common, name, &lesson.script, dir, from).await? {
+            exit::OK => published.push(lesson),
+            code if exit::is_from_signal(code) => return Ok(code),
+            code => worst = worst.max(code),
         }
     }
 
     // Only now is it known which page follows which.
-    let order = index::in_reading_order(&course, &listed);
+    let entries = index_entries(dir, &course, &course_files, &published);
+    let order = index::in_reading_order(&course, &entries);
     for (at, entry) in order.iter().enumerate() {
-        if is_written(entry.file.script.file_stem()) {
+        if has_lesson(&published, entry.file.script.file_stem()) {
             write_lesson_page(common, dir, &course, entry, order.get(at + 1).copied())?;
         }
     }
 
-    write_page(common, &dir.join(INDEX_FILE), &index::render(&course, &listed))?;
+    write_page(common, &dir.join(INDEX_FILE), &index::render(&course, &entries))?;
     Ok(worst)
+}
+
+/// Puts the recording of a successful run into `dir`: the one in `from`, or else a current one. Returns an exit code.
+async fn publish_run_of_lesson(
+    common: &GlobalOptions,
+    name: &str,
+    script: &ScriptFile,
+    dir: &Path,
+    from: Option<&Path>,
+) -> Result<u8> {
+    let (code, recorded) = match from {
+        Some(from) => (exit::OK, read_recording(from, script)),
+        None => record_lesson_if_outdated(common, name, read_recording(dir, script)).await?,
+    };
+    if exit::is_from_signal(code) {
+        return Ok(code);
+    }
+    if code == exit::OK
+        && let Some(recorded) = &recorded
+        && recorded.end.lesson().is_some_and(finished_without_failures)
+    {
+        publish_recording(dir, script, recorded)?;
+        return Ok(exit::OK);
+    }
+
+    let why = match from {
+        Some(from) => format!(
+            "{} is not a successful run of that lesson",
+            from.join(recording_file_name(script)).display()
+        ),
+        None => describe_failure(recorded.as_ref()),
+    };
+    print::print_message(&format!("no page for {name}: {why}"))?;
+    Ok(code.max(exit::FAILED))
+}
+
+fn has_lesson(lessons: &[Scenario], stem: &str) -> bool {
+    lessons.iter().any(|lesson| lesson.script.file_stem() == stem)
+}
+
+/// The course's lessons that have a page from this run or an earlier one, and then the other `published` lessons.
+fn index_entries<'a>(
+    dir: &Path,
+    course: &'a Course,
+    course_files: &'a [Scenario],
+    published: &'a [Scenario],
+) -> Vec<IndexEntry<'a>> {
+    let mut entries = Vec::new();
+    for (lesson, file) in course.lessons.iter().zip(course_files) {
+        if has_lesson(published, &lesson.name) || dir.join(format!("{}.html", lesson.name)).exists() {
+            let lesson = Some(lesson);
+            entries.push(IndexEntry { lesson, file });
+        }
+    }
+
+    for file in published {
+        let stem = file.script.file_stem();
+        match entries.iter_mut().find(|entry| entry.file.script.file_stem() == stem) {
+            Some(entry) => entry.file = file,
+            None => entries.push(IndexEntry { lesson: None, file }),
+        }
+    }
+    entries
 }
 
 fn check_outputs(dir: &Path, lessons: &[Scenario]) -> Result<()> {

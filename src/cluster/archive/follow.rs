@@ -26,15 +26,7 @@ pub fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Option<&Samp
     }
 
     let streams_again = node.archive.is_fetching && model.view().is_receiving_stream(node);
-    let counters = |sample: &Sample| {
-        (
-            sample.start_epoch_us,
-            sample.role,
-            sample.archiver.as_ref().map(|a| a.archived),
-        )
-    };
-    let is_stuck = node.archiver().is_some_and(|archiver| archiver.waiting > 0)
-        && before.map(counters) == node.sample.as_ref().map(counters);
+    let is_stuck = is_archiver_stuck(node, before);
 
     let now = model.shared.now;
     let Some(node) = model.node_mut(name) else { return };
@@ -48,6 +40,19 @@ pub fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Option<&Samp
     }
 
     follow_unstored_segment(model, name);
+}
+
+/// Whether segments are waiting, and none was archived since the sample `before`.
+fn is_archiver_stuck(node: &Node, before: Option<&Sample>) -> bool {
+    let (Some(before), Some(sample)) = (before, &node.sample) else {
+        return false;
+    };
+
+    let archived_count = |sample: &Sample| sample.archiver.as_ref().map(|archiver| archiver.archived);
+    // A restart or a promotion starts a new archiver.
+    let is_same_archiver = before.start_epoch_us == sample.start_epoch_us && before.role == sample.role;
+    let has_waiting_segments = node.archiver().is_some_and(|archiver| archiver.waiting > 0);
+    has_waiting_segments && is_same_archiver && archived_count(before) == archived_count(sample)
 }
 
 /// Counts a segment that a node has restored from an archive, which only its log shows.
@@ -75,6 +80,7 @@ pub fn check_store(model: &mut ModelMut) -> FollowUp {
     }
 
     let oldest = model.archive.store.ranges().map(|(first, _)| first.number).min();
+    // The first segment stays on record after it has been removed, until the archive is empty.
     if oldest.is_none() || model.archive.began_with.is_none() {
         model.archive.began_with = oldest;
     }
@@ -82,19 +88,20 @@ pub fn check_store(model: &mut ModelMut) -> FollowUp {
 }
 
 /// Notes a segment that an `archive_command` has reported as archived, and that isn't in the lab's archive.
+/// A listing may just be late, so the note keeps its time until that segment or the latest one is listed.
 fn follow_unstored_segment(model: &mut ModelMut, name: &NodeName) {
     let now = model.shared.now;
     let store = &model.group.archive.store;
     let archiver = model.node(name).and_then(Node::archiver);
     let claimed = archiver.and_then(|archiver| archiver.last_segment);
     let unstored = claimed.filter(|segment| !store.contains(*segment) && !store.lost.contains(segment));
-    let was_checked_segment_stored = model
+    let has_noted_segment_arrived = model
         .node(name)
         .and_then(|node| node.archive.unstored)
         .is_some_and(|(segment, _)| store.contains(segment));
 
     let Some(node) = model.node_mut(name) else { return };
-    if unstored.is_none() || was_checked_segment_stored {
+    if unstored.is_none() || has_noted_segment_arrived {
         node.archive.unstored = None;
     }
     if let Some(segment) = unstored {

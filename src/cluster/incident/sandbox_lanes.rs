@@ -50,11 +50,11 @@ impl IncidentLog {
 }
 
 fn readers_state(model: Model) -> LaneState {
-    match model.readers.latest.share() {
+    match model.readers.last_seconds.share() {
         Some(StaleShare::None) => LaneState::FreshReads,
         Some(StaleShare::Few) => LaneState::FewStaleReads,
         Some(_) => LaneState::StaleReads,
-        None if model.readers.nodes.is_empty() => LaneState::Absent,
+        None if model.readers.totals_by_node.is_empty() => LaneState::Absent,
         None => LaneState::NoAnswer,
     }
 }

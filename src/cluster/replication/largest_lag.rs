@@ -35,6 +35,7 @@ impl Cluster {
             .iter()
             .filter(has_primary)
             .map(|model| model.largest_lag(&model.lags()));
+        // An unknown lag may be larger than any that is known.
         let largest = lags.max_by_key(|lag| (*lag == LargestLag::Unknown, lag.amount()));
         if largest == Some(LargestLag::NoFollower) && !self.iter().all(|model| has_primary(&model)) {
             return LargestLag::Unknown;
@@ -50,18 +51,20 @@ impl Model<'_> {
             return LargestLag::Unknown;
         }
 
-        let (lags, with_unit): (_, fn(u64) -> LargestLag) = if self.group_name.is_some() {
+        let (lags, with_unit): (Vec<_>, fn(u64) -> LargestLag) = if self.group_name.is_some() {
             (self.lags_in_micros(standbys), LargestLag::Micros)
         } else {
             let lags = standbys.iter().map(|status| self.bytes_behind(status));
             (lags.collect(), LargestLag::Bytes)
         };
 
-        match lags.iter().max() {
-            None => LargestLag::NoFollower,
-            Some(Some(largest)) if !lags.contains(&None) => with_unit(*largest),
-            Some(_) => LargestLag::Unknown,
+        if lags.contains(&None) {
+            return LargestLag::Unknown;
         }
+        lags.into_iter()
+            .flatten()
+            .max()
+            .map_or(LargestLag::NoFollower, with_unit)
     }
 
     /// The lag of each standby, and of each subscriber that responds; None where it is unknown.

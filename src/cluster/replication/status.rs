@@ -45,6 +45,21 @@ pub enum LinkStatus {
     Unseen,
 }
 
+/// How far the WAL has come on its way to a standby.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StagePositions {
+    pub sent: Option<Lsn>,
+    pub written: Option<Lsn>,
+    pub flushed: Option<Lsn>,
+    pub replayed: Option<Lsn>,
+}
+
+impl StagePositions {
+    pub fn in_order(self) -> [Option<Lsn>; 4] {
+        [self.sent, self.written, self.flushed, self.replayed]
+    }
+}
+
 /// The replication status of one standby.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StandbyStatus {
@@ -55,14 +70,13 @@ pub struct StandbyStatus {
     pub sync_state: Option<SyncState>,
     /// The upstream's WAL position; None if the standby's can't be compared with it.
     pub wal: Option<Lsn>,
-    /// The LSN of each stage: sent, written, flushed and replayed.
-    pub stages: [Option<Lsn>; 4],
+    pub stages: StagePositions,
     /// Bytes that replay is behind the upstream; None if unknown.
     pub behind: Option<u64>,
     /// Microseconds that replay is behind: 0 if nothing is behind, None if unknown.
     pub lag_us: Option<i64>,
-    /// The same for write and flush.
-    pub lags_us: [Option<i64>; 2],
+    pub write_lag_us: Option<i64>,
+    pub flush_lag_us: Option<i64>,
     /// Nothing but the heartbeat is written, and nothing is behind.
     pub idle: bool,
     /// It isn't connected, and gets its WAL from an archive.
@@ -109,13 +123,21 @@ impl Model<'_> {
         let listed = if is_listed { row } else { None };
 
         let stages = match (listed, &node.sample) {
-            (Some(row), _) => [row.sent, row.write, row.flush, row.replay],
+            (Some(row), _) => StagePositions {
+                sent: row.sent,
+                written: row.write,
+                flushed: row.flush,
+                replayed: row.replay,
+            },
             // A standby that isn't connected has no row upstream: what it reports itself is the best there is.
-            (None, Some(sample)) => [None, None, sample.flushed, sample.replayed],
-            (None, None) => [None; 4],
+            (None, Some(sample)) => StagePositions {
+                flushed: sample.flushed,
+                replayed: sample.replayed,
+                ..StagePositions::default()
+            },
+            (None, None) => StagePositions::default(),
         };
-        let [_, written, flushed, replayed] = stages;
-        let behind = wal.zip(replayed).map(|(w, replay)| w.bytes_ahead_of(replay));
+        let behind = wal.zip(stages.replayed).map(|(w, replay)| w.bytes_ahead_of(replay));
 
         let fresh = matches!(link, LinkStatus::Connected(_));
         let stage_lag_us = |position: Option<Lsn>, reported_us: Option<i64>| {
@@ -135,10 +157,8 @@ impl Model<'_> {
             wal,
             stages,
             lag_us: replay_lag_us(behind, row, fresh, node),
-            lags_us: [
-                stage_lag_us(written, row.and_then(|r| r.write_lag_us)),
-                stage_lag_us(flushed, row.and_then(|r| r.flush_lag_us)),
-            ],
+            write_lag_us: stage_lag_us(stages.written, row.and_then(|r| r.write_lag_us)),
+            flush_lag_us: stage_lag_us(stages.flushed, row.and_then(|r| r.flush_lag_us)),
             idle: fresh && behind == Some(0) && self.only_heartbeat_is_written(upstream),
             from_archive: link == LinkStatus::Disconnected && self.is_fetching_from_archive(node),
             behind,

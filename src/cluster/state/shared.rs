@@ -69,6 +69,8 @@ pub struct Shared {
     pub topology: Topology,
     /// Whether actions are refused.
     pub read_only: bool,
+
+    // Bring-up, and the machine.
     /// What bring-up is doing.
     pub phase: String,
     /// How long bring-up took, in milliseconds, once it is done.
@@ -83,6 +85,8 @@ pub struct Shared {
     pub disk_floor: u64,
     /// Whether the writer has stopped for that reason.
     pub disk_low: bool,
+
+    // Faults and distances.
     /// The faults of all links, also of links that don't exist yet.
     pub links: Links,
     /// In a lab of several groups: the faults of all nodes, each with the number of its group.
@@ -93,6 +97,8 @@ pub struct Shared {
     pub badges: Vec<Badge>,
     /// Where nodes and clients are. Faults come on top of the distances.
     pub regions: Regions,
+
+    // Logical replication between the groups.
     /// The primary of each named group.
     pub primaries: BTreeMap<GroupName, NodeName>,
     /// Which group subscribes to which now; `topology` has the initial set.
@@ -105,6 +111,7 @@ pub struct Shared {
     /// What each subscription has confirmed to its publisher, by the subscription's name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) deliveries: BTreeMap<String, Delivery>,
+    /// Rows that will never reach another primary.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub row_gaps: Vec<RowGap>,
     /// The lab's own comparisons, one for each pair of groups that exchange their writes.
@@ -121,6 +128,8 @@ pub struct Shared {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) conflict_row: Option<ConflictRow>,
     pub conflict_policy: ConflictPolicy,
+
+    // The results of measurements and exams.
     /// The last measurements of `compare`, one table for each subject.
     pub comparisons: Vec<ComparisonTable>,
     /// The last two traced commits, the latest last.
@@ -133,21 +142,30 @@ pub struct Shared {
     pub shop: Option<ShopActivity>,
     /// The traffic of the links.
     pub traffic: Vec<Traffic>,
+
+    // Writes that aren't the lab's own.
     /// Whether programs other than the lab's own have connected to its servers.
     pub has_external_clients: bool,
     pub other_writers: OtherWriters,
+    /// The files in which repairs have saved those writes.
     pub dumps: Dumps,
+
+    // Delays of replab itself.
     /// When replab last resumed after a stall: no server is to blame for silence before that.
     pub stall_ended_at: Option<Stamp>,
     /// Whether replab's own timers are firing late.
     pub is_overloaded: bool,
     pub(crate) overload_ended_at: Option<Stamp>,
+
+    // Recording and replay.
     /// Empty, except in the replay of a recording that holds no decisions.
     pub old_rules: BTreeSet<OldRule>,
     #[serde(skip)]
     pub decisions: Decisions,
     /// When a replay first failed to do what the recorded lab did.
     pub drifted_at: Option<Stamp>,
+
+    // The user's and the lesson's SQL.
     /// The result of the last `sql`, and its node.
     pub sql: Option<(NodeName, SqlResult)>,
     /// The last statements of `sql` and of psql, the oldest first.
@@ -157,14 +175,17 @@ pub struct Shared {
     /// The query of `watch`, and its results.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watch: Option<Watch>,
+    /// The row of `write 1`, and which servers have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub marked_write: Option<MarkedWrite>,
-    /// The persistent sessions, by name.
+    /// The persistent sessions, by their own names, which have the syntax of a node's.
     pub sessions: BTreeMap<NodeName, SqlSessionStatus>,
     /// The open connections of psql.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub psql_sessions: BTreeMap<ConnectionId, PsqlSession>,
-    /// How the last operations ended, for a lesson that waits for them: None means success.
+
+    // Commands.
+    /// How the last operations ended, for a lesson that waits for them: the error, if there was one.
     pub finished_ops: BTreeMap<OpId, Option<String>>,
     /// Operations in progress.
     pub ops: BTreeMap<OpId, Op>,

@@ -31,16 +31,25 @@ pub struct Readers {
     /// The last targets that were sent to them.
     pub targets: ReadTargets,
     /// What reads have lacked under this plan, by server.
-    pub nodes: BTreeMap<NodeName, ReadStats>,
+    pub totals_by_node: BTreeMap<NodeName, ReadStats>,
     /// Their latest metrics.
     pub pulse: ReadPulse,
-    /// The last minute: when, reads that could be evaluated, and how many of them were stale.
-    pub recent: VecDeque<(Stamp, u64, u64)>,
+    /// For the chart, the oldest first.
+    pub last_minute: VecDeque<ReadCounts>,
     /// The last seconds of all servers together, and of each one that is read from.
-    pub latest: RecentReads,
-    latest_by_node: BTreeMap<NodeName, RecentReads>,
+    pub last_seconds: RecentReads,
+    last_seconds_by_node: BTreeMap<NodeName, RecentReads>,
     #[serde(default)]
     setup: WriteSetup,
+}
+
+/// The reads of all servers in one pulse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadCounts {
+    pub at: Stamp,
+    /// The reads that could be evaluated.
+    pub reads: u64,
+    pub stale: u64,
 }
 
 /// What decides whether a read of a healthy standby can be stale.
@@ -63,7 +72,11 @@ pub fn on_pulse(model: &mut ModelMut, pulse: ReadPulse) {
     let readers = &mut model.readers;
     if readers.setup != setup {
         readers.setup = setup;
-        for recent in readers.latest_by_node.values_mut().chain([&mut readers.latest]) {
+        for recent in readers
+            .last_seconds_by_node
+            .values_mut()
+            .chain([&mut readers.last_seconds])
+        {
             recent.record_change(now);
         }
     }
@@ -95,35 +108,40 @@ impl Readers {
 
         let mut all = ReadStats::default();
         for (node, tally) in &pulse.nodes {
-            self.nodes.entry(node.clone()).or_default().add(tally);
+            self.totals_by_node.entry(node.clone()).or_default().add(tally);
             all.add(tally);
         }
 
-        self.recent.push_back((now, all.evaluated_read_count(), all.stale));
+        self.last_minute.push_back(ReadCounts {
+            at: now,
+            reads: all.evaluated_read_count(),
+            stale: all.stale,
+        });
         while self
-            .recent
+            .last_minute
             .front()
-            .is_some_and(|(at, ..)| now.us_since(*at) > RECENT_US)
+            .is_some_and(|counts| now.us_since(counts.at) > RECENT_US)
         {
-            self.recent.pop_front();
+            self.last_minute.pop_front();
         }
 
-        self.record_latest_by_node(now, &pulse);
-        // The server that had the stale reads may no longer be read from.
-        let has_stale_reads = |recent: &RecentReads| recent.share() > Some(StaleShare::None);
-        if has_stale_reads(&self.latest) && !self.latest_by_node.values().any(has_stale_reads) {
-            self.latest = RecentReads::default();
+        self.record_last_seconds_by_node(now, &pulse);
+        // If only a server that is no longer read from had stale reads, they no longer count for the whole.
+        let has_stale_reads = |recent: &RecentReads| recent.share().is_some_and(|share| share != StaleShare::None);
+        if has_stale_reads(&self.last_seconds) && !self.last_seconds_by_node.values().any(has_stale_reads) {
+            self.last_seconds = RecentReads::default();
         }
-        self.latest.record(now, all.evaluated_read_count(), all.stale);
+        self.last_seconds.record(now, all.evaluated_read_count(), all.stale);
         self.pulse = pulse;
     }
 
-    fn record_latest_by_node(&mut self, now: Stamp, pulse: &ReadPulse) {
-        self.latest_by_node.retain(|node, _| self.targets.nodes.contains(node));
+    fn record_last_seconds_by_node(&mut self, now: Stamp, pulse: &ReadPulse) {
+        self.last_seconds_by_node
+            .retain(|node, _| self.targets.nodes.contains(node));
         for node in &self.targets.nodes {
             let found = pulse.nodes.iter().find(|(name, _)| name == node);
             let (reads, stale) = found.map_or((0, 0), |(_, stats)| (stats.evaluated_read_count(), stats.stale));
-            self.latest_by_node
+            self.last_seconds_by_node
                 .entry(node.clone())
                 .or_default()
                 .record(now, reads, stale);
@@ -132,20 +150,20 @@ impl Readers {
 
     /// How many of the latest reads on a server were stale; None if it has answered none.
     pub fn stale_share_of(&self, node: &NodeName) -> Option<StaleShare> {
-        self.latest_by_node.get(node)?.share()
+        self.last_seconds_by_node.get(node)?.share()
     }
 
     /// Percentage of stale reads by the latest metrics; None while there are no readers.
     pub(crate) fn current_stale_percent(&self) -> Option<f64> {
         self.plan.as_ref()?;
-        let (_, reads, stale) = self.recent.back()?;
+        let ReadCounts { reads, stale, .. } = self.last_minute.back()?;
         (*reads > 0).then(|| *stale as f64 * 100.0 / *reads as f64)
     }
 
     /// The sum of all servers.
     pub fn total_stats(&self) -> ReadStats {
         let mut total = ReadStats::default();
-        for stats in self.nodes.values() {
+        for stats in self.totals_by_node.values() {
             total.add(stats);
         }
         total

@@ -32,9 +32,25 @@ pub struct Analysis {
 
 impl Analysis {
     /// Sets the lab command, and leaves the steps as they are.
-    pub(super) fn in_the_lab(self, command: Option<impl Into<Command>>) -> Self {
+    pub(super) fn with_lab_command(self, command: Option<impl Into<Command>>) -> Self {
         Self {
             lab_command: command.map(Into::into),
+            ..self
+        }
+    }
+
+    /// Keeps the cause and its evidence, and takes the explanation and the fix from `special`.
+    fn with_advice_of(self, special: Self) -> Self {
+        Self {
+            explanation: special.explanation,
+            inspect: if special.inspect.is_empty() {
+                self.inspect
+            } else {
+                special.inspect
+            },
+            fix: special.fix,
+            remedy: special.remedy,
+            lab_command: special.lab_command,
             ..self
         }
     }
@@ -86,17 +102,7 @@ impl Diagnoser<'_> {
         let usual = self.explain(finding);
         let special = self.analysis_after_change(finding, &usual);
         let mut analysis = match special.or_else(|| self.analysis_under_patroni(finding, &usual)) {
-            Some(special) => Analysis {
-                cause: usual.cause,
-                sqlstate: usual.sqlstate,
-                evidence: usual.evidence,
-                inspect: if special.inspect.is_empty() {
-                    usual.inspect
-                } else {
-                    special.inspect
-                },
-                ..special
-            },
+            Some(special) => usual.with_advice_of(special),
             None => usual,
         };
 
@@ -169,7 +175,7 @@ impl Diagnoser<'_> {
                 "Its processes are stopped, but its connections are still open.",
             )
             .fixed_by(self, Command::power(PowerAction::Thaw, name.clone())),
-            Cause::Shutdown(cause) => self.explain_shutdown(node, *cause),
+            Cause::SlowShutdown(cause) => self.explain_shutdown(node, *cause),
             Cause::OwnHistory => match connection_error.or(node.errors.last(Activity::Replay)) {
                 Some(error) if error.known().is_some_and(KnownError::needs_rebuild) => {
                     self.explain_error(finding, error)
@@ -196,7 +202,7 @@ impl Diagnoser<'_> {
             format!("After `remove {name}`, `add {name}` creates a new standby.")
         };
         let text = format!("Its container was removed, and its data with it. {next_step}");
-        explained(CauseName::ContainerRemoved, text).in_the_lab(Some(MemberCommand::Remove(name.clone())))
+        explained(CauseName::ContainerRemoved, text).with_lab_command(Some(MemberCommand::Remove(name.clone())))
     }
 
     /// Explains a finding whose cause is unknown: says what was observed, and where to look further.

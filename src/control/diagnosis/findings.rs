@@ -67,7 +67,7 @@ pub enum Cause<'a> {
     /// Another program has removed its container.
     Gone,
     Frozen,
-    Shutdown(ShutdownCause),
+    SlowShutdown(ShutdownCause),
     /// It has been a primary, or has followed another one.
     OwnHistory,
     NoConninfo,

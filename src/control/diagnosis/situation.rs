@@ -230,7 +230,7 @@ impl Diagnoser<'_> {
 
     /// A lesson may ask how many reads are stale, so only a sandbox says it.
     fn stale_reads(self) -> Option<Situation> {
-        let share = self.readers.latest.share()?;
+        let share = self.readers.last_seconds.share()?;
         (share.is_notable() && !self.shared.lesson.is_playing).then_some(Situation::StaleReads(share))
     }
 

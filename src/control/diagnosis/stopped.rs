@@ -72,7 +72,7 @@ impl Diagnoser<'_> {
         } else {
             return None;
         };
-        Some(described(text).in_the_lab(Some(failover)))
+        Some(described(text).with_lab_command(Some(failover)))
     }
 
     /// Explains a standby or a former primary. None if it can simply be started.
@@ -81,7 +81,7 @@ impl Diagnoser<'_> {
         let has_signal = node.data_directory().map(|directory| directory.has_standby_signal);
         let with_fix = |text: String, commands: &[Line]| Analysis {
             fix: self.fill_steps(finding, commands, &self.values_of(finding)),
-            ..described(text).in_the_lab(Some(rejoin(&node.name)))
+            ..described(text).with_lab_command(Some(rejoin(&node.name)))
         };
 
         if node.is_emptied() {
@@ -98,7 +98,7 @@ impl Diagnoser<'_> {
                 "Its data has been {done}, which has also copied another server's settings. The fix gives it its own \
                  name and slot, and starts it as a standby."
             );
-            return Some(with_fix(text, START_COPY_AS_STANDBY).in_the_lab(Some(rebuild(&node.name))));
+            return Some(with_fix(text, START_COPY_AS_STANDBY).with_lab_command(Some(rebuild(&node.name))));
         }
         if !node.is_primary() {
             return (has_signal == Some(false) && node.is_standby()).then(|| explain_missing_signal(node));
@@ -155,7 +155,7 @@ fn explain_missing_signal(node: &Node) -> Analysis {
     let text = "Its standby.signal is gone, so simply starting it would give you two primaries.";
     Analysis {
         fix: vec![Step::server(&node.name, ServerAction::StartAsStandby)],
-        ..described(text).in_the_lab(Some(rejoin(&node.name)))
+        ..described(text).with_lab_command(Some(rejoin(&node.name)))
     }
 }
 

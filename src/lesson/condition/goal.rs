@@ -1,5 +1,7 @@
 //! Describes a condition as a goal, with its current value.
 
+use std::fmt::Display;
+
 use replab_cluster::Model;
 
 use crate::condition::{Comparison, Condition};
@@ -7,27 +9,34 @@ use crate::condition::{Comparison, Condition};
 impl Condition {
     /// The current value, and apart from it the target: "acknowledged writes that are lost: 80; goal: 0".
     pub fn describe_progress(&self, model: Model) -> String {
-        let metric = &self.metric;
-        let phrase = self.target_phrase();
-        let (holds, value) = self.holds_with_value(model);
-        let command = if metric.needs_new_reading(model) {
-            metric.reading_command()
-        } else {
-            None
+        let text = match self.metric.reading_command() {
+            Some(command) if self.metric.needs_new_reading(model) => self.ask_for_reading(command),
+            _ => self.describe_value(model),
         };
-        let current = match (command, &phrase) {
-            (Some(command), Some(phrase)) => return metric.prefix_with_group_name(format!("{phrase}: run {command}")),
-            (Some(command), None) => metric
-                .quantity
-                .fill_template(metric.of.as_ref(), &format!("run {command}")),
-            // The value could give the cause of an incident away.
-            (None, Some(phrase)) if holds => return metric.prefix_with_group_name(phrase.clone()),
-            (None, _) if holds && self.cmp == Comparison::Eq => return metric.describe(&value),
-            (None, _) => metric.quantity.describe(metric.of.as_ref(), &value),
-        };
+        self.metric.prefix_with_group_name(text)
+    }
 
-        let target = phrase.unwrap_or_else(|| self.target_value());
-        metric.prefix_with_group_name(format!("{current}; goal: {target}"))
+    /// The value is unknown until the learner runs this command: "no guaranteed write is lost: run verify".
+    fn ask_for_reading(&self, command: impl Display) -> String {
+        let request = format!("run {command}");
+        if let Some(phrase) = self.target_phrase() {
+            return format!("{phrase}: {request}");
+        }
+        let current = self.metric.quantity.fill_template(self.metric.of.as_ref(), &request);
+        format!("{current}; goal: {}", self.target_value())
+    }
+
+    fn describe_value(&self, model: Model) -> String {
+        let (holds, value) = self.holds_with_value(model);
+        let current = self.metric.quantity.describe(self.metric.of.as_ref(), &value);
+        match self.target_phrase() {
+            // "a rule is set", because the value could give the cause of an incident away.
+            Some(phrase) if holds => phrase,
+            Some(phrase) => format!("{current}; goal: {phrase}"),
+            // "s1 is frozen", because the goal would only repeat the value.
+            None if holds && self.cmp == Comparison::Eq => current,
+            None => format!("{current}; goal: {}", self.target_value()),
+        }
     }
 
     /// The condition in words.

@@ -315,9 +315,9 @@ quantities! {
     "own_missing" Lab Count "reads that missed the client's own write: #" "stale reads that missed the client's own write" => |m| read_stats_value(m, |t| t.missing_own_write);
     "reads_back" Lab Count "reads that went back in time: #" "reads that returned older data than the same client had already seen" => |m| read_stats_value(m, |t| t.went_back_in_time);
     "stale_age" Lab Time "age of the oldest missing write: #" "age of the oldest acknowledged write that a read missed" => |m| read_stats_value(m, |t| t.oldest_us.div_ceil(1_000));
-    "reads_of" Node Count "reads on @: #" "reads that the node answered, since the readers were last set" => |m, n| count_or_unknown(m.readers.nodes.get(&n.name).map(|t| t.reads));
-    "stale_of" Node Count "stale reads on @: #" "reads on the node that missed an acknowledged write" => |m, n| count_or_unknown(m.readers.nodes.get(&n.name).map(|t| t.stale));
-    "seen_after" Node Time "99 of 100 reads on @ show all writes after #" "how long writes take to become visible: 99 of 100 reads on the node show every write at least this old" => |m, n| millis_from_micros(m.readers.nodes.get(&n.name).and_then(|t| t.visibility_delay_us(99)));
+    "reads_of" Node Count "reads on @: #" "reads that the node answered, since the readers were last set" => |m, n| count_or_unknown(m.readers.totals_by_node.get(&n.name).map(|t| t.reads));
+    "stale_of" Node Count "stale reads on @: #" "reads on the node that missed an acknowledged write" => |m, n| count_or_unknown(m.readers.totals_by_node.get(&n.name).map(|t| t.stale));
+    "seen_after" Node Time "99 of 100 reads on @ show all writes after #" "how long writes take to become visible: 99 of 100 reads on the node show every write at least this old" => |m, n| millis_from_micros(m.readers.totals_by_node.get(&n.name).and_then(|t| t.visibility_delay_us(99)));
     "far" Case Time "@, 80 ms per round trip: #" "how long this `compare statements` case took with an 80 ms round trip" => ComparisonColumn::Far;
     "expected" Case Time "@, expected time: #" "the case's expected time: 80 ms per round trip, plus its time on a link with no delay" => ComparisonColumn::Expected;
     "trips" Case Count "round trips of @: #" "its round trips" => ComparisonColumn::Trips;

@@ -56,7 +56,7 @@ impl LessonRunner<'_> {
         }
 
         let detail = if ok { "" } else { "it failed in the recorded lab" };
-        self.end_step(proposed.filter(|result| result.ok == ok).unwrap_or_else(|| StepResult {
+        self.apply_step_end(proposed.filter(|result| result.ok == ok).unwrap_or_else(|| StepResult {
             ok,
             detail: detail.to_owned(),
             ..StepResult::default()

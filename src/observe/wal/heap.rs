@@ -88,7 +88,7 @@ fn parse_old_row(data: &mut Cursor) -> Option<(u16, u8)> {
 }
 
 /// The columns of the row that an insert or an update has logged. An update may leave out the bytes at both ends that
-/// are the same as in the `old` row.
+/// are the same as in the `old` row, and its flags say so. For an insert, `update_flags` is 0.
 pub(super) fn new_row(block: &Block, update_flags: u8, old: Option<&[u8]>) -> Option<Vec<u8>> {
     let mut data = Cursor(block.data);
     let mut length_if = |flag: u8| {
@@ -109,20 +109,46 @@ pub(super) fn new_row(block: &Block, update_flags: u8, old: Option<&[u8]>) -> Op
     Some([old.get(..prefix)?, data.0, old.get(old.len().checked_sub(suffix)?..)?].concat())
 }
 
+/// Where a row is on its page: `ItemIdData` in `itemid.h`.
+struct LinePointer {
+    offset: usize,
+    state: u32,
+    len: usize,
+}
+
+impl LinePointer {
+    /// From the lowest bit on, the fields have 15, 2 and 15 bits.
+    fn decode(bytes: [u8; 4]) -> Self {
+        let bits = u32::from_le_bytes(bytes);
+        Self {
+            offset: (bits & 0x7FFF) as usize,
+            state: (bits >> 15) & 0b11,
+            len: (bits >> 17) as usize,
+        }
+    }
+}
+
+/// A stored row without its header.
+fn columns_of(row: &[u8]) -> Option<&[u8]> {
+    let header_bytes = *row.get(ROW_HEADER_BYTES - 1)?;
+    row.get(header_bytes.into()..)
+}
+
 /// The items on a page's image, each with its columns.
 pub(super) fn rows_on_page(image: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
-    let lower = image.get(LOWER_OFFSET..).and_then(|bytes| Cursor(bytes).u16());
-    let pointers = lower.and_then(|lower| image.get(PAGE_HEADER_BYTES..lower.into()));
+    let end_of_pointers = image.get(LOWER_OFFSET..).and_then(|bytes| Cursor(bytes).u16());
+    let pointers = end_of_pointers.and_then(|end| image.get(PAGE_HEADER_BYTES..end.into()));
+    // An image leaves out the free space between the pointers and the rows, so the rows begin that much earlier.
     let hole_bytes = PAGE_BYTES.saturating_sub(image.len());
 
-    let row = move |(item, pointer): (u16, &[u8; 4])| {
-        let pointer = u32::from_le_bytes(*pointer);
-        if (pointer >> 15) & 0x3 != LINE_POINTER_IS_NORMAL {
+    let row = move |(item, bytes): (u16, &[u8; 4])| {
+        let pointer = LinePointer::decode(*bytes);
+        if pointer.state != LINE_POINTER_IS_NORMAL {
             return None;
         }
-        let start = ((pointer & 0x7FFF) as usize).checked_sub(hole_bytes)?;
-        let row = image.get(start..start + (pointer >> 17) as usize)?;
-        Some((item, row.get(usize::from(*row.get(ROW_HEADER_BYTES - 1)?)..)?))
+        let start = pointer.offset.checked_sub(hole_bytes)?;
+        let row = image.get(start..start + pointer.len)?;
+        Some((item, columns_of(row)?))
     };
     (1..).zip(pointers.unwrap_or_default().as_chunks().0).filter_map(row)
 }

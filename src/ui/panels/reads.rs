@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 use ratatui::macros::{line, span};
 use ratatui::text::{Line, Span};
 use replab_cluster::Node;
-use replab_cluster::work::readers::Readers;
+use replab_cluster::work::readers::{ReadCounts, Readers};
 use replab_data::NodeName;
 use replab_data::durations::format_micros;
 use replab_data::work::reads::ReadStats;
@@ -67,7 +67,7 @@ pub(crate) fn render(buf: &mut Buffer, inner: Rect, model: LabModel, view: &View
 
     let rest = widgets::lines(buf, inner, top);
     let chart = stale_reads_chart(&model.readers, model.shared.now.0, width, theme);
-    let table_height = HEAD_LINES + model.readers.nodes.len() as u16;
+    let table_height = HEAD_LINES + model.readers.totals_by_node.len() as u16;
     widgets::line(buf, widgets::skip_top_rows(rest, table_height), chart);
     draw_server_table(buf, rest, model, view)
 }
@@ -85,7 +85,7 @@ const HEADS: [[&str; 7]; HEAD_LINES as usize] = [
 /// A row for each server below the heads of the columns.
 fn draw_server_table(buf: &mut Buffer, area: Rect, model: LabModel, view: &View) -> Shortfall {
     let theme = &view.theme;
-    let nodes = &model.readers.nodes;
+    let nodes = &model.readers.totals_by_node;
     let widths: &[u16] = if area.width >= MIN_WIDTH_FOR_ALL {
         &WIDTHS
     } else {
@@ -157,7 +157,7 @@ fn stale_reads_chart(readers: &Readers, now_us: u64, width: usize, theme: &Theme
     }
 
     let mut sums = vec![(0_u64, 0_u64); columns];
-    for (at, reads, stale) in &readers.recent {
+    for ReadCounts { at, reads, stale } in &readers.last_minute {
         let age = now_us.saturating_sub(at.0).min(WINDOW_US);
         let column = columns - 1 - (age as usize * (columns - 1) / WINDOW_US as usize);
         let (reads_sum, stale_sum) = &mut sums[column];

@@ -321,7 +321,7 @@ fn bar_range_bytes(standbys: &[StandbyStatus]) -> u64 {
     let mut range = SMALLEST_SPAN;
     for standby in standbys {
         let Some(wal) = standby.wal else { continue };
-        for position in standby.stages.iter().flatten() {
+        for position in standby.stages.in_order().iter().flatten() {
             range = range.max(wal.bytes_ahead_of(*position));
         }
     }
@@ -508,7 +508,7 @@ fn format_lag(us: i64) -> String {
 }
 
 fn lag_bar_line(standby: &StandbyStatus, width: u16, bar_span_bytes: u64, theme: &Theme) -> Line<'static> {
-    let has_position = standby.stages.iter().any(Option::is_some);
+    let has_position = standby.stages.in_order().iter().any(Option::is_some);
     let wal = match standby.wal {
         Some(wal) if has_position => wal,
         _ => {
@@ -528,7 +528,7 @@ fn lag_bar_line(standby: &StandbyStatus, width: u16, bar_span_bytes: u64, theme:
         width.saturating_sub(columns_behind)
     };
 
-    let [sent, write, flush, replay] = standby.stages;
+    let [sent, write, flush, replay] = standby.stages.in_order();
     let mut from = 0;
     let mut spans = Vec::with_capacity(5);
     for (i, stage) in [replay, flush, write, sent].into_iter().enumerate() {
@@ -553,7 +553,7 @@ fn lag_bar_line(standby: &StandbyStatus, width: u16, bar_span_bytes: u64, theme:
 /// The position of each stage, and how far it is behind in bytes and time: PostgreSQL has no time for what was sent.
 fn stage_lines(standby: &StandbyStatus, theme: &Theme) -> Vec<Line<'static>> {
     let value = value_style(standby, theme);
-    let lags = [None, standby.lags_us[0], standby.lags_us[1], standby.lag_us];
+    let lags = [None, standby.write_lag_us, standby.flush_lag_us, standby.lag_us];
     let line = |((word, lsn), lag_us): ((&str, Option<Lsn>), Option<i64>)| {
         let behind = lsn
             .zip(standby.wal)
@@ -565,7 +565,12 @@ fn stage_lines(standby: &StandbyStatus, theme: &Theme) -> Vec<Line<'static>> {
             span!(value; "{at:<14} {behind:>10} behind {time:>10}")
         ]
     };
-    STAGES.into_iter().zip(standby.stages).zip(lags).map(line).collect()
+    STAGES
+        .into_iter()
+        .zip(standby.stages.in_order())
+        .zip(lags)
+        .map(line)
+        .collect()
 }
 
 /// The four stages in one line: how far each is behind, and in a wide panel its position too.
@@ -575,7 +580,7 @@ fn stage_summary(standby: &StandbyStatus, width: u16, theme: &Theme) -> Line<'st
     let lead = if standby.wal.is_some() { "behind: " } else { "at: " };
 
     let mut spans = vec![Span::styled(if is_wide { "" } else { lead }, theme.dim)];
-    for (i, (word, lsn)) in STAGES.iter().zip(standby.stages).enumerate() {
+    for (i, (word, lsn)) in STAGES.iter().zip(standby.stages.in_order()).enumerate() {
         if i > 0 {
             spans.push(Span::styled(" ▸ ", theme.border));
         }

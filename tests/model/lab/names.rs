@@ -182,7 +182,7 @@ fn writes_a_namesake_may_have_confirmed_are_not_guaranteed() {
         .standby_status(lab.model.first_group().node(&name("s1")).unwrap());
     assert_eq!(
         (
-            status.stages[3],
+            status.stages.replayed,
             lab.model
                 .first_group()
                 .other_senders_with_same_name(lab.model.first_group().node(&name("s1")).unwrap())
@@ -247,7 +247,7 @@ fn standby_is_ambiguous_without_a_slot() {
         .first_group()
         .standby_status(lab.model.first_group().node(&name("s1")).unwrap());
     assert_eq!(status.link, LinkStatus::Connected("streaming".into()), "self-reported");
-    assert_eq!((status.stages[0], status.sync_state), (None, None));
+    assert_eq!((status.stages.sent, status.sync_state), (None, None));
     assert_snapshot!(journals());
 }
 

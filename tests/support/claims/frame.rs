@@ -151,8 +151,8 @@ fn group(lab: &Lab, model: LabModel, watch: Option<&Comparison>) -> GroupFrame {
     let has_block = model.writer.away.is_none() && (model.writer.plan.clients > 0 || model.script().is_none());
     let promoted_at = model.primary_changes.last().map(|change| change.at);
     let verified_at = model.verification.as_ref().map(|verification| verification.at);
-    let last_stale = model.readers.recent.iter().rfind(|(.., stale)| *stale > 0);
-    let stale = model.readers.latest.share();
+    let last_stale = model.readers.last_minute.iter().rfind(|counts| counts.stale > 0);
+    let stale = model.readers.last_seconds.share();
     let servers = ServerMarks::of_group(model).into_iter();
 
     GroupFrame {
@@ -170,7 +170,7 @@ fn group(lab: &Lab, model: LabModel, watch: Option<&Comparison>) -> GroupFrame {
         latency: model.commit_latency(),
         ms_since_result: now.ms_since(promoted_at.max(verified_at).unwrap_or_default()),
         stale,
-        ms_since_stale_read: last_stale.map(|(at, ..)| now.ms_since(*at)),
+        ms_since_stale_read: last_stale.map(|counts| now.ms_since(counts.at)),
         why_reports_stale_reads: stale > Some(StaleShare::None)
             && model
                 .node_statuses()

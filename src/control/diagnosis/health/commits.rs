@@ -72,7 +72,8 @@ impl<'a> Diagnoser<'a> {
         }
         if node.is_standby() && !self.writer.follows {
             let text = "`target` keeps the clients on this node, but a standby is read-only.";
-            let analysis = explained(CauseName::TargetIsStandby, text).in_the_lab(Some(WorkloadCommand::Target(None)));
+            let analysis =
+                explained(CauseName::TargetIsStandby, text).with_lab_command(Some(WorkloadCommand::Target(None)));
             return Some(analysis.into());
         }
         None

@@ -93,7 +93,7 @@ impl<'a> Diagnoser<'a> {
 
         let (resolve, advice) = advise_resolve(sides, result, [one, other]);
         analysis.explanation += &advice;
-        analysis.in_the_lab(Some(resolve))
+        analysis.with_lab_command(Some(resolve))
     }
 
     /// Finds a primary that has left all the others. A lesson may do that on purpose.

@@ -164,7 +164,7 @@ impl<'a> Diagnoser<'a> {
         // `sync` acts on the server that the clients write to.
         let is_possible = names.len() >= required as usize && self.write_target_name() == self.primary.as_ref();
         let command = is_possible.then(|| RuleCommand::Sync(rule.with_list(required, names)));
-        explained(CauseName::RuleListsRemovedStandby, text).in_the_lab(command)
+        explained(CauseName::RuleListsRemovedStandby, text).with_lab_command(command)
     }
 
     pub(in crate::diagnosis) fn explain_failover(self, node: &Node, obstacle: FailoverObstacle) -> Analysis {

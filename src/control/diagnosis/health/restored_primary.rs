@@ -52,7 +52,7 @@ impl<'a> Diagnoser<'a> {
         let mut analysis = explained(CauseName::PrimaryWentBack, text).with_evidence(evidence);
         analysis.fix = self.fill_steps(&to_rebuild, REBUILD, &self.values_of(&to_rebuild));
         analysis.remedy = Remedy::Rebuild;
-        let analysis = analysis.in_the_lab(Some(rejoin(&ahead.name)));
+        let analysis = analysis.with_lab_command(Some(rejoin(&ahead.name)));
         found.push(Finding {
             peer: Some(name),
             ..Finding::new(node, Symptom::WentBack, analysis.into())

@@ -108,7 +108,7 @@ impl<'a> Diagnoser<'a> {
             None => advise_diff(gap),
         };
         analysis.explanation += &advice;
-        Some(analysis.in_the_lab(Some(command)))
+        Some(analysis.with_lab_command(Some(command)))
     }
 }
 

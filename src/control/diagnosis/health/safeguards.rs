@@ -130,7 +130,7 @@ impl<'a> Diagnoser<'a> {
                     self.weakened_rule()?.to_setting_value()
                 ),
             )
-            .in_the_lab(self.command_restoring_rule(primary)),
+            .with_lab_command(self.command_restoring_rule(primary)),
         };
         Some(analysis.with_evidence(["synchronous_standby_names = ''"]))
     }
@@ -165,7 +165,7 @@ impl<'a> Diagnoser<'a> {
         );
         let evidence = format!("synchronous_standby_names = '{}'", current.to_setting_value());
         let analysis = explained(CauseName::RuleWeakenedAtPromotion, text).with_evidence([evidence]);
-        Some(analysis.in_the_lab(self.command_restoring_rule(primary)))
+        Some(analysis.with_lab_command(self.command_restoring_rule(primary)))
     }
 
     /// None while too few standbys are streaming, because the rule would then block all commits.

@@ -79,7 +79,7 @@ impl<'a> Diagnoser<'a> {
         found.push(Finding::new(
             node,
             Symptom::MayHaveLost,
-            analysis.in_the_lab(command).into(),
+            analysis.with_lab_command(command).into(),
         ));
     }
 

@@ -55,14 +55,14 @@ impl<'a> Diagnoser<'a> {
         // An archiver whose command fails gives up after three attempts.
         let is_failing = node.archiver().is_some_and(|archiver| archiver.failing_file.is_some());
         Some(if is_smart {
-            Cause::Shutdown(ShutdownCause::Clients)
+            Cause::SlowShutdown(ShutdownCause::Clients)
         } else if node.had_archive_backlog() && !(is_failing && has_slow_receiver) {
-            Cause::Shutdown(ShutdownCause::Archiver)
+            Cause::SlowShutdown(ShutdownCause::Archiver)
         } else if has_slow_receiver {
-            Cause::Shutdown(ShutdownCause::Receivers)
+            Cause::SlowShutdown(ShutdownCause::Receivers)
         } else if node.archiver().is_some() && node.senders().next().is_some() && !has_standby_left {
             // The WAL senders have ended, so the shutdown checkpoint is done.
-            Cause::Shutdown(ShutdownCause::Archiver)
+            Cause::SlowShutdown(ShutdownCause::Archiver)
         } else {
             Cause::Unknown
         })

@@ -301,7 +301,7 @@ impl<'a> Diagnoser<'a> {
         Analysis {
             fix: self.fill_steps(finding, standby_fixes::REPOINT_WITH_SLOT, &self.values_of(finding)),
             remedy: Remedy::Repoint,
-            ..analysis.in_the_lab(follow)
+            ..analysis.with_lab_command(follow)
         }
     }
 

@@ -149,7 +149,7 @@ impl<'a> Diagnoser<'a> {
         let is_publisher_up = !self.shared.node_faults.iter().any(|(_, fault)| fault.stops(publisher));
         Some(
             explained(CauseName::FormerPrimary, text)
-                .in_the_lab(is_publisher_up.then_some(SubscriptionCommand::Reconnect)),
+                .with_lab_command(is_publisher_up.then_some(SubscriptionCommand::Reconnect)),
         )
     }
 

@@ -30,7 +30,7 @@ pub(super) fn describe_position(tree: &NodeTree, branch_index: usize) -> Option<
     let position = tree
         .standby_status(branch_index)
         .filter(|status| matches!(status.link, LinkStatus::Connected(_)))
-        .and_then(|status| status.stages[3])
+        .and_then(|status| status.stages.replayed)
         .unwrap_or(own_position);
 
     let text = format!("{position} tl {}", sample.timeline);

@@ -338,7 +338,7 @@ fn describe_healthy(model: LabModel) -> Vec<String> {
 
     let short = format!("{primary} is the primary");
     if model.script().is_none()
-        && let Some(share) = model.readers.latest.share()
+        && let Some(share) = model.readers.last_seconds.share()
     {
         return vec![format!("{short}, and {}", describe_stale_share(share)), short];
     }
