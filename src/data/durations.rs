@@ -41,8 +41,9 @@ pub fn format_micros(us: u64) -> String {
     }
 }
 
-/// Seconds as minutes or hours, for a minute and more.
+/// Seconds as minutes or hours, for a time that rounds to a minute or more.
 fn format_minutes_or_hours(seconds: u64) -> String {
+    let seconds = seconds.max(60);
     match seconds {
         0..3_600 => format!("{} min {:02} s", seconds / 60, seconds % 60),
         _ => format!("{} h {:02} min", seconds / 3_600, seconds / 60 % 60),
@@ -93,6 +94,15 @@ pub const PATIENCE: u32 = 5;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_just_below_a_minute_is_rounded_up() {
+        assert_eq!(
+            [59_949, 59_950, 60_000].map(format_elapsed),
+            ["59.9 s", "1 min 00 s", "1 min 00 s"]
+        );
+        assert_eq!(format_micros(59_999_999), "1 min 00 s");
+    }
 
     #[test]
     fn both_grammars_are_read() {
