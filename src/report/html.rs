@@ -41,6 +41,11 @@ figure { margin: 1em 0 } figcaption { color: var(--dim); text-align: center } sv
 /// A cell with no more characters than this is not wrapped.
 const SHORT: usize = 16;
 
+/// Whether this is the text of a page from [`render_page`].
+pub fn is_report(page: &str) -> bool {
+    page.contains("--ground: #fbfaf6;")
+}
+
 /// The report as a page. `playback` is the player of the lab's recording, with its style sheet.
 pub fn render_page(report: &Report, lab: &Lab, playback: Option<(Markup, &'static str)>) -> String {
     let document = sections::build_document(report, lab);

@@ -253,4 +253,11 @@ fn pages_that_replab_did_not_write_are_kept() {
         6,
         "replab's own pages get no backup"
     );
+
+    // A report embeds the same player as a lesson's page.
+    let report = ["replay", "site/l.replab", "--headless", "--report", "site/index.html"];
+    assert_eq!(run(&env, &report).0, 0);
+    let report = fs::read_to_string(site.join("index.html")).unwrap();
+    assert_eq!(run(&env, &command).0, 0);
+    assert_eq!(fs::read_to_string(site.join("index.backup-3.html")).unwrap(), report);
 }

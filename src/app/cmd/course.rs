@@ -268,10 +268,15 @@ fn write_lesson_page(
 }
 
 fn write_page(common: &GlobalOptions, path: &Path, page: &str) -> Result<()> {
-    if path.is_file() && !fs::read_to_string(path).is_ok_and(|text| text.contains(OWN_PAGE_MARK)) {
+    if path.is_file() && !fs::read_to_string(path).is_ok_and(|text| is_own_page(&text)) {
         keep_users_file(path)?;
     }
     write_file(common, path, FileKind::Other, page)
+}
+
+/// A report with a player has the same style sheet, but can't be generated again.
+fn is_own_page(text: &str) -> bool {
+    text.contains(OWN_PAGE_MARK) && !replab_report::html::is_report(text)
 }
 
 /// The user has only named the folder, so a file of their own that is in the way is kept under another name.
