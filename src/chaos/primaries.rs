@@ -5,8 +5,8 @@
 
 use replab_cluster::command::Command;
 use replab_data::nodes::topology::Topology;
-use replab_data::primaries::row_changes::WriteMix;
 use replab_data::primaries::shared_rows::ConflictPolicy;
+use replab_data::primaries::write_mix::WriteMix;
 use replab_data::rng::SeededRng;
 use replab_data::work::writer::{Rate, WriterPlan};
 use replab_scenario::draft::{Draft, DraftStep};

@@ -3,8 +3,10 @@
 mod following;
 mod lag;
 pub mod largest_lag;
+mod primary_rule;
 mod rule_description;
 pub mod rule_wording;
+pub(crate) mod silence;
 pub mod status;
 pub mod sync_candidates;
 pub mod takeover;

@@ -30,6 +30,7 @@ mod shared_rows;
 mod shell;
 mod subscriptions;
 pub mod trace;
+mod verify;
 mod watch;
 pub mod why;
 mod workload;

@@ -3,6 +3,7 @@
 pub mod row_changes;
 pub mod schema_change;
 pub mod shared_rows;
+pub mod write_mix;
 
 use serde::{Deserialize, Serialize};
 

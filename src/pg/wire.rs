@@ -11,7 +11,7 @@ use bytes::BytesMut;
 use postgres_protocol::IsNull;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
 use postgres_protocol::message::frontend;
-use replab_data::primaries::row_changes::WriteMix;
+use replab_data::primaries::write_mix::WriteMix;
 use replab_data::terms::CommitLevel;
 use replab_data::text::describe_error;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::OptionFuture;
 use replab_data::WriteId;
-use replab_data::primaries::row_changes::WriteMix;
+use replab_data::primaries::write_mix::WriteMix;
 use replab_data::terms::CommitLevel;
 use replab_data::work::write_ids::Ack;
 use replab_pg::overload::timeout;

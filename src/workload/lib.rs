@@ -34,7 +34,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use replab_data::WriteId;
-use replab_data::primaries::row_changes::WriteMix;
+use replab_data::primaries::write_mix::WriteMix;
 use replab_data::terms::CommitLevel;
 use replab_data::work::write_ids::{Ack, IdRange};
 use replab_data::work::writer::Burst;

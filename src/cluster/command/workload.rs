@@ -1,7 +1,7 @@
 //! The commands for the writer and the readers.
 
 use replab_data::NodeName;
-use replab_data::primaries::row_changes::WriteMix;
+use replab_data::primaries::write_mix::WriteMix;
 use replab_data::terms::CommitLevel;
 use replab_data::work::writer::Rate;
 

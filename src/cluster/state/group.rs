@@ -142,51 +142,6 @@ impl Group {
         self.primary.as_ref().and_then(|name| self.node(name))
     }
 
-    /// `synchronous_standby_names` of the primary, by its last sample.
-    pub(crate) fn sync_rule_text(&self) -> Option<&str> {
-        let sample = self.primary_node()?.sample.as_ref()?;
-        Some(&sample.settings.synchronous_standby_names)
-    }
-
-    /// The rule in force on the primary; None if it is unknown or the lab can't read it.
-    pub fn primary_sync_rule(&self) -> Option<SyncRule> {
-        SyncRule::from_setting(self.sync_rule_text()?)
-    }
-
-    /// [`Self::primary_sync_rule`], with each `application_name` replaced by the names of the standbys that connect
-    /// with it. The primary's own name is left out, unless a standby connects with it.
-    pub(crate) fn sync_rule_without_primary(&self) -> Option<SyncRule> {
-        let primary = self.primary.as_ref()?;
-        let nodes_named = |name: &String| self.standbys_listed_as(name);
-
-        let rule = match self.primary_sync_rule()? {
-            SyncRule::Off => SyncRule::Off,
-            SyncRule::First(k, names) => SyncRule::First(k, names.iter().flat_map(nodes_named).collect()),
-            SyncRule::Any(k, names) => SyncRule::Any(k, names.iter().flat_map(nodes_named).collect()),
-        };
-        Some(rule.effective_on(primary.as_str()))
-    }
-
-    /// The names of the standbys that connect with this `application_name`, including one that was just promoted. If
-    /// there are none, the `application_name` itself.
-    fn standbys_listed_as(&self, application_name: &str) -> Vec<String> {
-        let promotion = self.seen_promotion.as_ref();
-        let has_name = |node: &Node| node.is_standby() && node.connects_as(application_name);
-        let was_promoted_with_name =
-            |node: &Node| promotion.is_some_and(|promotion| promotion.is_of(node, application_name));
-
-        let matching = self
-            .nodes
-            .iter()
-            .filter(|node| has_name(node) || was_promoted_with_name(node));
-        let names: Vec<String> = matching.map(|node| node.name.to_string()).collect();
-        if names.is_empty() {
-            vec![application_name.to_owned()]
-        } else {
-            names
-        }
-    }
-
     pub fn node_names(&self) -> impl Iterator<Item = &NodeName> + Clone {
         self.nodes.iter().map(|n| &n.name)
     }
@@ -199,36 +154,6 @@ impl<'a> Model<'a> {
             LabStage::Failed(why) => Some(why),
             LabStage::Starting | LabStage::Live => self.group.foreign_node.as_deref(),
         }
-    }
-
-    /// Whether the connection between two nodes is cut, in one direction at least.
-    pub fn is_link_cut(self, a: &NodeName, b: &NodeName) -> bool {
-        self.faults_in_effect(a, b).cut || self.faults_in_effect(b, a).cut
-    }
-
-    /// Whether `from` connects to `to`, or would if it ran: clients to every node, a standby to its upstream, a
-    /// subscriber to its publisher, and under Patroni each node to etcd and to every other node.
-    pub fn would_connect_to(self, from: &LinkEnd, to: &LinkEnd) -> bool {
-        match (from, to) {
-            (LinkEnd::Client, LinkEnd::Node(to)) => !self.is_etcd(to),
-            (LinkEnd::Node(from), LinkEnd::Node(to)) if self.patroni.is_some() => from != to && !self.is_etcd(from),
-            (LinkEnd::Node(from), LinkEnd::Node(to)) => {
-                let subscriptions = &self.shared.subscription_status;
-                self.node(from).is_some_and(|n| n.follows(to) || n.subscribes_to(to))
-                    || subscriptions
-                        .iter()
-                        .any(|status| status.subscriber == *from && status.publisher == *to)
-            }
-            (_, LinkEnd::Client) => false,
-        }
-    }
-
-    /// Whether one of these links exists, or would if its ends ran.
-    pub fn has_link(self, which: &links::LinkSelector) -> bool {
-        which
-            .directed_pairs(self.linked_nodes().into_iter())
-            .iter()
-            .any(|(a, b)| self.would_connect_to(a, b) || self.would_connect_to(b, a))
     }
 }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::NodeName;
 use crate::durations::format_micros;
-use crate::primaries::row_changes::WriteMix;
+use crate::primaries::write_mix::WriteMix;
 use crate::terms::CommitLevel;
 use crate::text::{count_with_noun, singular_or_plural};
 use crate::tone::Tone;

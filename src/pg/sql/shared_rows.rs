@@ -2,8 +2,8 @@
 //! derived from.
 
 use replab_data::NodeName;
-use replab_data::primaries::row_changes::WriteMix;
 use replab_data::primaries::shared_rows::{ConflictPolicy, SharedRow};
+use replab_data::primaries::write_mix::WriteMix;
 use replab_data::work::writer::CLIENTS_PER_GROUP;
 
 use crate::quote::literal;
