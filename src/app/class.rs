@@ -35,12 +35,13 @@ pub(crate) async fn run(
         .iter()
         .map(|name| course.resolve(name))
         .collect::<Result<Vec<_>, _>>()?;
+    // A course that extends the built-in one also inherits its lecture.
     if is_lecture && course.lecture.is_empty() && course.extends_built_in {
         course = BUILT_IN.clone();
     }
     let planned = if is_lecture { course.lecture } else { course.class };
-    let lessons = if named.is_empty() { planned } else { named };
-    if lessons.is_empty() {
+    let names = if named.is_empty() { planned } else { named };
+    if names.is_empty() {
         let why = "this course has no lecture: add `lecture = [...]` or `extends_built_in = true` to its course.toml, or omit \
                    --lecture";
         bail!(UsageError(why.to_owned()));
@@ -48,19 +49,19 @@ pub(crate) async fn run(
 
     // Reject an unreadable lesson now rather than in the middle of the class.
     let load = |name: &str| replab_scenario::load_with(name, replab_scenario::Edition::default(), common.consent());
-    let files = lessons
+    let files = names
         .iter()
         .map(|name| load(name))
         .collect::<Result<Vec<_>, LoadError>>()?;
     let minutes = files
         .iter()
         .map(|file| u64::from(file.minutes.unwrap_or(DEFAULT_MINUTES)));
-    let lessons: Vec<(String, u64)> = lessons.into_iter().zip(minutes).collect();
+    let names_and_minutes: Vec<(String, u64)> = names.iter().cloned().zip(minutes).collect();
 
     mode.classroom
         .set_plan(files.iter().map(|file| file.script.file_stem().to_owned()).collect());
 
-    let schedules = Schedule::for_lessons(&lessons, length.map(|time| time.as_secs() / 60));
+    let schedules = Schedule::for_lessons(&names_and_minutes, length.map(|time| time.as_secs() / 60));
     for path in schedules.iter().filter_map(|schedule| recording_of(common, schedule)) {
         output_file::check(&path, FileKind::Recording)?;
     }
@@ -73,7 +74,7 @@ pub(crate) async fn run(
         lessons: starts.zip(titles).collect(),
     });
 
-    let played = play_lessons(common, mode, &lessons, schedules, agenda).await;
+    let played = play_lessons(common, mode, names.into_iter().zip(schedules), agenda).await;
     if !mode.is_silent() {
         // A terminal that was closed must not change the exit code.
         let _ = print(&mode.classroom.summary());
@@ -96,18 +97,16 @@ fn recording_of(common: &GlobalOptions, schedule: &Schedule) -> Option<PathBuf> 
     )
 }
 
-/// `lessons` has each lesson's name and minutes.
 async fn play_lessons(
     common: &GlobalOptions,
     mode: &RunMode,
-    lessons: &[(String, u64)],
-    schedules: Vec<Schedule>,
+    lessons: impl Iterator<Item = (String, Schedule)>,
     mut agenda: Option<Agenda>,
 ) -> Result<u8> {
     let started = Instant::now();
     let mut worst = exit::OK;
     let mut from = mode.from.clone();
-    for (schedule, (name, _)) in schedules.into_iter().zip(lessons) {
+    for (name, schedule) in lessons {
         let common = &GlobalOptions {
             record: recording_of(common, &schedule),
             ..common.clone()
@@ -119,13 +118,15 @@ async fn play_lessons(
             from: from.take(),
             ..mode.clone()
         };
-        let (code, next) = open_and_run_lab(common, LabSpec::lesson(common, name)?, &mode).await?;
+        let (code, next) = open_and_run_lab(common, LabSpec::lesson(common, &name)?, &mode).await?;
         worst = worst.max(code);
         match next {
             // Another lab would overwrite the recording.
             NextScreen::Start if common.record.is_some() => return Ok(code),
             NextScreen::Start => return start_screen::run(common, &mode.classroom).await,
+            // The teacher has quit, or a headless run has been interrupted or has lost its engine.
             NextScreen::Nothing if !mode.headless || code > exit::FAILED => return Ok(code),
+            // The class decides which lesson comes next.
             NextScreen::Nothing | NextScreen::Lesson(_) | NextScreen::Reopen(_) => {}
         }
     }

@@ -18,6 +18,10 @@ pub enum Reach {
     All,
 }
 
+impl Reach {
+    pub(crate) const UNTIL_UNKNOWN_FORK: Self = Self::Until(Lsn(0));
+}
+
 impl Group {
     /// How much of a timeline belongs to a history. Both are indexes into `timelines`. A fork that the lab doesn't know
     /// counts as the timeline's start.
@@ -30,7 +34,7 @@ impl Group {
         let later = ancestry[position + 1..].iter().map(|index| self.timelines[*index].fork);
         later
             .min()
-            .map_or(Reach::All, |fork| Reach::Until(fork.unwrap_or_default()))
+            .map_or(Reach::All, |fork| fork.map_or(Reach::UNTIL_UNKNOWN_FORK, Reach::Until))
     }
 
     /// How much of a timeline a server had at its last sample. None if its history is unknown.

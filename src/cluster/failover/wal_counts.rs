@@ -4,6 +4,14 @@
 //! have such WAL, `Effect::CountTransactions` reads it, and `observe/wal.rs` counts it. A count is kept when its server
 //! is rewound, because the transactions stay lost.
 //!
+//! # Terms
+//!
+//! - A *timeline* is an index into `Group::timelines`, because two servers can start timelines with the same number.
+//!   Only a `WalRange` has PostgreSQL's number.
+//! - A *history* is a timeline with all its ancestors. It is named by the index of that newest timeline.
+//! - A `Reach` says how much of one timeline a history has: nothing, the part until a fork, or all. More is greater.
+//! - A *reading* is what was counted in one range of one server's WAL.
+//!
 //! # Example
 //!
 //! p is killed at 0/900, and s1 is promoted at 0/500. The lab reads p's timeline 1 from 0/500, and finds 2 transactions.
@@ -24,10 +32,11 @@ use crate::failover::reach::Reach;
 use crate::{Group, Model, Node};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct WalCount {
+struct StoredReading {
     node: NodeName,
     /// An index into `Group::timelines`.
     timeline: usize,
+    /// Where the reading began. `wal` says where it ended.
     from: Lsn,
     wal: CountedWal,
     /// Whether the server was running as a primary, and so may have written more since.
@@ -37,15 +46,15 @@ struct WalCount {
     took_ms: u64,
 }
 
-impl WalCount {
-    fn is_of(&self, node: &Node, timeline: usize, from: Lsn) -> bool {
-        self.node == node.name && self.timeline == timeline && self.from == from
+impl StoredReading {
+    fn is_of(&self, node: &NodeName, timeline: usize, from: Lsn) -> bool {
+        self.node == *node && self.timeline == timeline && self.from == from
     }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WalCounts {
-    counts: Vec<WalCount>,
+    readings: Vec<StoredReading>,
     /// The servers whose WAL is being read.
     pending: Vec<NodeName>,
     /// How many transactions the journal has reported for each server.
@@ -71,10 +80,9 @@ impl Group {
 
         let mut ranges = Vec::new();
         for timeline in ancestry {
-            let reach = self.reach_of_history(own, timeline);
-            if reach <= self.reach_of_history(other, timeline) {
+            let Some(reach) = self.reach_beyond(own, other, timeline) else {
                 continue;
-            }
+            };
 
             let range = WalRange {
                 timeline: self.timelines[timeline].id,
@@ -85,13 +93,23 @@ impl Group {
             // After a restart, a standby only shows how much WAL it has once it has replayed that, and receives more.
             let has_receiver = node.sample.as_ref().is_some_and(|sample| sample.receiver.is_some());
             let is_known_to_end = node.is_responding() && has_receiver;
-            if !is_known_to_end || self.reach_of_node(node, timeline) > Some(Reach::Until(range.from)) {
+            let has_wal_in_range = self
+                .reach_of_node(node, timeline)
+                .is_some_and(|reach| reach > Reach::Until(range.from));
+            if !is_known_to_end || has_wal_in_range {
                 ranges.push((timeline, range));
             }
         }
         Some(ranges)
     }
 
+    /// How much of a timeline a history has, if that is more than the `other` history has.
+    fn reach_beyond(&self, history: usize, other: usize, timeline: usize) -> Option<Reach> {
+        let reach = self.reach_of_history(history, timeline);
+        (reach > self.reach_of_history(other, timeline)).then_some(reach)
+    }
+
+    /// None if its fork isn't known.
     fn start_of_timeline(&self, index: usize) -> Option<Lsn> {
         match index {
             0 => Some(Lsn::default()),
@@ -104,21 +122,21 @@ impl Group {
         let start = self.start_of_timeline(timeline)?;
         match self.reach_of_history(history, timeline) {
             Reach::Nothing => Some(start),
-            Reach::Until(Lsn(0)) | Reach::All => None,
+            Reach::UNTIL_UNKNOWN_FORK | Reach::All => None,
             Reach::Until(fork) => Some(fork.max(start)),
         }
     }
 
-    fn stored_count(&self, node: &Node, timeline: usize, from: Lsn) -> Option<&WalCount> {
-        let mut counts = self.wal_counts.counts.iter();
-        counts.find(|count| count.is_of(node, timeline, from))
+    fn stored_reading(&self, node: &NodeName, timeline: usize, from: Lsn) -> Option<&StoredReading> {
+        let mut readings = self.wal_counts.readings.iter();
+        readings.find(|reading| reading.is_of(node, timeline, from))
     }
 
     /// What was committed on `node` that `other` lacks. None until it has been counted.
     pub fn transactions_only_on(&self, node: &Node, other: &Node) -> Option<TransactionCount> {
         let mut sum = TransactionCount::zero();
         for (timeline, range) in self.ranges_beyond(node, other.history?)? {
-            let stored = self.stored_count(node, timeline, range.from)?;
+            let stored = self.stored_reading(&node.name, timeline, range.from)?;
             if stored.was_growing && stored.started_at < node.state_since {
                 return None;
             }
@@ -127,25 +145,26 @@ impl Group {
         Some(sum)
     }
 
-    /// The counts that together cover the most of a timeline from a position on, in the order of the WAL.
-    fn counts_covering(&self, timeline: usize, from: Lsn) -> Vec<&WalCount> {
-        let counts = self.wal_counts.counts.iter();
-        let mut counts: Vec<&WalCount> = counts
-            .filter(|count| count.timeline == timeline && count.from >= from)
+    /// The readings that together cover the most of a timeline from a position on, in the order of the WAL.
+    fn readings_covering(&self, timeline: usize, from: Lsn) -> Vec<&StoredReading> {
+        let readings = self.wal_counts.readings.iter();
+        let mut readings: Vec<&StoredReading> = readings
+            .filter(|reading| reading.timeline == timeline && reading.from >= from)
             .collect();
-        let is_authors = |count: &WalCount| count.node == self.timelines[timeline].node;
-        counts.sort_by_key(|count| {
-            let rank = (count.wal.end, count.wal.count.is_exact, is_authors(count));
-            (count.from, std::cmp::Reverse(rank))
+        // Of readings with the same start, the longest is best, then an exact one, then that of the server that wrote it.
+        let is_authors = |reading: &StoredReading| reading.node == self.timelines[timeline].node;
+        readings.sort_by_key(|reading| {
+            let rank = (reading.wal.end, reading.wal.count.is_exact, is_authors(reading));
+            (reading.from, std::cmp::Reverse(rank))
         });
 
-        let mut chosen: Vec<&WalCount> = Vec::new();
-        for count in counts {
+        let mut chosen: Vec<&StoredReading> = Vec::new();
+        for reading in readings {
             if chosen
                 .last()
-                .is_none_or(|last| count.from > last.from && count.from >= last.wal.end)
+                .is_none_or(|last| reading.from > last.from && reading.from >= last.wal.end)
             {
-                chosen.push(count);
+                chosen.push(reading);
             }
         }
         chosen
@@ -153,18 +172,18 @@ impl Group {
 
     /// What a timeline has from a position on. Only the server that wrote it is sure to have had all of it.
     fn count_of_timeline(&self, timeline: usize, from: Lsn) -> Option<TransactionCount> {
-        let counts = self.counts_covering(timeline, from);
-        let last = counts.last()?;
+        let readings = self.readings_covering(timeline, from);
+        let last = readings.last()?;
         let author = &self.timelines[timeline].node;
         let is_outdated = |node: &Node| last.was_growing && last.started_at < node.state_since;
         let is_final = last.node == *author && !self.node(author).is_some_and(is_outdated);
 
         let mut sum = TransactionCount::zero();
         let mut covered = from;
-        for count in &counts {
-            sum.is_exact &= count.from <= covered;
-            covered = count.wal.end;
-            sum.add(count.wal.count.clone());
+        for reading in &readings {
+            sum.is_exact &= reading.from <= covered;
+            covered = reading.wal.end;
+            sum.add(reading.wal.count.clone());
         }
         sum.is_exact &= is_final;
 
@@ -193,26 +212,25 @@ impl Group {
         is_checked.then(TransactionCount::zero)
     }
 
+    /// What the old primary's history has beyond the new one's. None until it has been read, or if a fork isn't known.
     fn count_beyond_fork(&self, change: &PrimaryChange) -> Option<TransactionCount> {
         let mut sum = TransactionCount::zero();
         let (old, new) = change.old_history.zip(change.history)?;
         for timeline in self.timeline_ancestry(old) {
-            let old_reach = self.reach_of_history(old, timeline);
-            if old_reach <= self.reach_of_history(new, timeline) {
+            let Some(old_reach) = self.reach_beyond(old, new, timeline) else {
                 continue;
-            }
+            };
 
             let from = self.first_position_outside(new, timeline)?;
-            if let Reach::Until(until) = old_reach {
-                let mut counts = self.wal_counts.counts.iter();
-                let of_old_primary = counts.find(|count| {
-                    Some(&count.node) == change.old.as_ref() && count.timeline == timeline && count.from == from
-                });
-                if until > from {
-                    sum.add(of_old_primary?.wal.count.clone());
+            match old_reach {
+                Reach::Until(until) if until <= from => {}
+                // The old primary had left this timeline. Another server may have more of it, which this change didn't lose.
+                Reach::Until(_) => {
+                    let reading = self.stored_reading(change.old.as_ref()?, timeline, from)?;
+                    sum.add(reading.wal.count.clone());
                 }
-            } else {
-                sum.add(self.count_of_timeline(timeline, from)?);
+                // This is the old primary's own timeline, so all that any server has of it is lost.
+                Reach::All | Reach::Nothing => sum.add(self.count_of_timeline(timeline, from)?),
             }
         }
         Some(sum)
@@ -221,6 +239,7 @@ impl Group {
     /// Whether a timeline ends at this position, because a switchover has stopped its primary there.
     fn ends_with_switchover(&self, timeline: usize, position: Lsn) -> bool {
         let mut changes = self.primary_changes.iter();
+        // The history of a primary is named by the timeline that it writes.
         let last = changes.rfind(|change| change.old_history == Some(timeline));
         last.is_some_and(|change| {
             self.is_lossless_switchover(change) && change.fork.is_none_or(|fork| fork == position)

@@ -21,16 +21,19 @@ impl IncidentLog {
         for node in &model.nodes {
             let owner = LaneOwner::Node(node.name.clone());
             let looks_healthy = self.state_of(&owner) == LaneState::Standby;
-            let (state, source) = match stopped[..] {
-                [only] if only.subscriber == node.name => (LaneState::NotReceiving, Some(&only.publisher)),
-                [first, ..] if first.subscriber == node.name => (LaneState::NotReceiving, None),
-                _ if looks_healthy && model.gets_no_wal(node) => (LaneState::NotReceiving, node.upstream.as_ref()),
-                _ => (LaneState::Absent, None),
+            let own: Vec<_> = stopped.iter().filter(|status| status.subscriber == node.name).collect();
+            let (state, source) = match own[..] {
+                [] if looks_healthy && model.gets_no_wal(node) => (LaneState::NotReceiving, node.upstream.as_ref()),
+                [] => (LaneState::Absent, None),
+                [only] => (LaneState::NotReceiving, Some(&only.publisher)),
+                [_, _, ..] => (LaneState::NotReceiving, None),
             };
             self.enter_sandbox_state(&owner, state, source);
         }
 
-        if model.number == 0 && model.group_name.is_some() {
+        // The shared rows have one lane for the whole lab.
+        let is_first_of_several_groups = model.number == 0 && model.group_name.is_some();
+        if is_first_of_several_groups {
             self.enter_sandbox_state(&LaneOwner::Rows, rows_state(model), None);
         }
     }

@@ -8,7 +8,8 @@ use replab_data::network::links::{LinkFault, LinkFaultKind};
 use replab_data::terms::Stream;
 
 use crate::failover::detector::FailoverCause;
-use crate::replication::status::{LinkStatus, SILENT_US};
+use crate::replication::silence::SILENT_US;
+use crate::replication::status::LinkStatus;
 use crate::{Fault, Group, Model, Node};
 
 /// A server that will give up on another one unless a message comes.

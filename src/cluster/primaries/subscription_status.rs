@@ -13,7 +13,7 @@ use crate::journal::EntryKind;
 use crate::nodes::subscribers;
 use crate::primaries::row_gaps;
 use crate::primaries::subscriptions::{SubscriptionState as State, SubscriptionStatus};
-use crate::replication::status::HEARTBEAT_WARMUP_MS;
+use crate::replication::silence::HEARTBEAT_WARMUP_MS;
 use crate::{Cluster, LabStage, Model, ModelMut, Node, Op};
 
 /// A heartbeat older than this plus the round trip is late: there are ten beats and four samples per second.

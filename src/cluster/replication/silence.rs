@@ -45,9 +45,11 @@ impl Model<'_> {
         }
 
         let is_late = age > self.shared.extended(SILENT_US as u64) as i64;
-        age > self.reply_due_us(upstream, standby)
-            || (age > SILENT_US && cut)
-            || (is_late && has_unconfirmed_wal && !throttled && self.has_heartbeat(upstream))
+        let has_missed_regular_reply = age > self.reply_due_us(upstream, standby);
+        // A cut explains the silence, so an overloaded machine gets no more time.
+        let is_silent_behind_cut = cut && age > SILENT_US;
+        let has_missed_heartbeat = is_late && has_unconfirmed_wal && !throttled && self.has_heartbeat(upstream);
+        has_missed_regular_reply || is_silent_behind_cut || has_missed_heartbeat
     }
 
     /// When a receiver's regular reply is overdue. It comes at least once in its own `wal_receiver_status_interval`,

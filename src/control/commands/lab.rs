@@ -45,6 +45,7 @@ impl CommandHandler for LabCommand {
                 "If the next repair of {node} can't save the rows that only {node} has, they are gone for good."
             );
         }
+        // The only other destructive command is `reset`.
         "All nodes will be discarded and the initial cluster rebuilt. Writes, timelines and added nodes will be lost."
             .to_owned()
     }
@@ -137,30 +138,8 @@ impl CommandHandler for LabCommand {
             (Self::Verify, _) => describe_verdict(model),
             (Self::Sql(Sql { node, .. }), OpOutput::Sql(result)) => match &result.error {
                 Some((state, message)) => {
-                    let restore = model.node(node).and_then(|node| model.restore_of(node));
-                    // These are lock_not_available and query_canceled.
-                    let is_locked =
-                        ["55P03", "57014"].contains(&state.as_str()) && restore.is_some_and(|r| !r.locked.is_empty());
-                    let lacks_privilege = state == "42501";
-                    let hint = if is_locked {
-                        "; recovery keeps its locks until `promote`"
-                    } else if lacks_privilege {
-                        advice_on_missing_rights(model, ended.op.origin)
-                    } else {
-                        ""
-                    };
-
-                    // Class 57 is "operator intervention": a timeout, a cancel request or a shutdown.
-                    let verb = if state.starts_with("57") {
-                        "aborted the statement"
-                    } else {
-                        "refused"
-                    };
-                    let details = result.error_suffix();
-                    (
-                        Tone::Bad,
-                        format!("{node} {verb}: {message} (SQLSTATE {state}){hint}{details}"),
-                    )
+                    let error = describe_sql_error(model, node, state, message, ended.op.origin);
+                    (Tone::Bad, format!("{error}{}", result.error_suffix()))
                 }
                 None => (Tone::Plain, format!("{node} answers: {}", summarize_answer(result))),
             },
@@ -200,6 +179,26 @@ fn set_heartbeat(model: &mut ModelMut, on: bool) -> Started {
 
     let target = if on { model.primary.clone() } else { None };
     Started::Immediate(sentence.to_owned(), vec![Effect::Heartbeat(target)])
+}
+
+fn describe_sql_error(model: Model, node: &NodeName, state: &str, message: &str, origin: CommandOrigin) -> String {
+    let restore = model.node(node).and_then(|node| model.restore_of(node));
+    let has_recovery_locks = restore.is_some_and(|restore| !restore.locked.is_empty());
+    let hint = match state {
+        // These are lock_not_available and query_canceled.
+        "55P03" | "57014" if has_recovery_locks => "; recovery keeps its locks until `promote`",
+        // This is insufficient_privilege.
+        "42501" => advice_on_missing_rights(model, origin),
+        _ => "",
+    };
+
+    // Class 57 is "operator intervention": a timeout, a cancel request or a shutdown.
+    let verb = if state.starts_with("57") {
+        "aborted the statement"
+    } else {
+        "refused"
+    };
+    format!("{node} {verb}: {message} (SQLSTATE {state}){hint}")
 }
 
 /// The first rows of a query in one line, or the command tag of a statement that has no result columns. Its notices follow.

@@ -55,13 +55,13 @@ pub(super) fn record_verification(model: &mut ModelMut, reading: &ClusterReading
         let own_rows = model.primary.as_ref().and_then(|name| reading.nodes.get(name)?.rows());
         verification.own_rows = own_rows.cloned().unwrap_or_default();
         // Subscribers already get a commit that is still waiting for a standby, and that is invisible here.
-        let ended = if model.view().has_long_waits() {
+        let finished_writes = if model.view().has_long_waits() {
             verification.acked.clone()
         } else {
             ids_union(&verification.acked, &ledger.unknown)
         };
         if model.timelines.len() > 1 {
-            verification.absent_rows = ids_difference(&ended, &verification.own_rows);
+            verification.absent_rows = ids_difference(&finished_writes, &verification.own_rows);
         }
     }
 

@@ -424,5 +424,5 @@ fn fallback_for(failed: &Command) -> Option<PlannedCommand> {
         return None;
     }
 
-    Some(PlannedCommand::with_caveat(rebuild(node), Caveat::DoesNotCount))
+    Some(PlannedCommand::with_caveat(rebuild(node), Caveat::SkipsCounting))
 }

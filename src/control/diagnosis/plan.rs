@@ -89,18 +89,29 @@ impl PlannedCommand {
     }
 }
 
+/// What a lab command does besides the repair.
 #[derive(Clone, Debug)]
 pub(super) enum Caveat {
-    MakesWay { primary: NodeName, rival: NodeName },
+    /// It stops the `rival`, whose rows the `primary` won't have.
+    MakesWay {
+        primary: NodeName,
+        rival: NodeName,
+    },
+    /// It is a failover, which loses asynchronous writes.
     ReplacesPrimary,
     RepairsLinkTo(NodeName),
     LastResort,
+    /// It keeps this restored copy from writing to the primary's archive.
     StopsArchivingCopy(NodeName),
+    /// It moves another primary's files out of the archive.
     SetsArchivedFilesAside,
+    /// It replaces the names in the rule that match no standby.
     ReplacesUnknownNames,
     WeakensRule,
+    /// It discards a whole transaction on a subscriber.
     SkipsTransaction,
-    DoesNotCount,
+    /// It goes ahead even if the rows that it discards can't be counted.
+    SkipsCounting,
 }
 
 /// Something that the user has to know about a plan.
@@ -117,14 +128,22 @@ pub(super) enum Note<'a> {
     Patroni(PatroniNote),
 }
 
+/// How Patroni changes the usual advice.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PatroniNote {
+    /// The setting has to be changed in Patroni's configuration.
     ChangeSettingThere,
     OverwritesHba,
-    Rewinds { is_on: bool },
+    /// `is_on` is the value of `use_pg_rewind`.
+    Rewinds {
+        is_on: bool,
+    },
     DropsOldSlots,
+    /// The server still has the leader key, so no standby is promoted yet.
     StillHoldsLease,
+    /// Somebody else has set `synchronous_standby_names`.
     ForeignRule,
+    /// Its REST API isn't responding.
     MayBeHung,
     RewindsOnReturn,
     IsPaused,
@@ -212,26 +231,35 @@ impl<'a> Diagnoser<'a> {
         Some(other.name.clone())
     }
 
-    /// Keeps a plan from starting a second primary. Whoever has to correct a file by hand will start the server next.
+    /// Adapts a plan to the start of the server, which is its last step or the user's next one.
     fn plan_start(self, finding: &Finding, cause: CauseName, plan: &mut Plan) {
-        let node = finding.node;
-        let Some(other) = self.primary_besides(node) else {
-            let is_about_files =
-                matches!(plan.remedy, Remedy::ChangeSetting | Remedy::ChangeHba) || cause == CauseName::RecoveryConf;
-            if finding.symptom == Symptom::Down && plan.steps.is_empty() && is_about_files {
-                plan.notes.push(Note::StartAfterCorrection);
-            }
-            return;
-        };
+        match self.primary_besides(finding.node) {
+            Some(other) => plan.avoid_second_primary(finding.node, other),
+            None => plan.ask_for_start_after_correction(finding, cause),
+        }
+    }
+}
 
+impl Plan<'_> {
+    /// Whoever has to correct a file by hand must start the server afterwards.
+    fn ask_for_start_after_correction(&mut self, finding: &Finding, cause: CauseName) {
+        let is_about_files =
+            matches!(self.remedy, Remedy::ChangeSetting | Remedy::ChangeHba) || cause == CauseName::RecoveryConf;
+        if finding.symptom == Symptom::Down && self.steps.is_empty() && is_about_files {
+            self.notes.push(Note::StartAfterCorrection);
+        }
+    }
+
+    /// Keeps the plan from starting `node` as a primary while `other` is one.
+    fn avoid_second_primary(&mut self, node: &Node, other: NodeName) {
         let is_left_to_user =
-            plan.steps.is_empty() && node.is_down() && plan.remedy != Remedy::Rebuild && node.has_sampled_data();
-        let starts_it = plan.steps.last().is_some_and(|step| step.is(ServerAction::Start));
+            self.steps.is_empty() && node.is_down() && self.remedy != Remedy::Rebuild && node.has_sampled_data();
+        let starts_it = self.steps.last().is_some_and(|step| step.is(ServerAction::Start));
         if starts_it && !node.data_directory().is_some_and(|files| files.has_standby_signal) {
-            plan.steps.pop();
+            self.steps.pop();
         }
         if starts_it || is_left_to_user {
-            plan.notes.push(Note::WouldBeSecondPrimary(other));
+            self.notes.push(Note::WouldBeSecondPrimary(other));
         }
     }
 }

@@ -17,6 +17,9 @@ use crate::diagnosis::findings::Finding;
 use crate::diagnosis::plan::Step;
 use crate::diagnosis::repairs::saving::Discard;
 
+const REWIND_ADVICE: &str = "Rewinding it removes its slots. If pg_rewind can't find the WAL that it needs, take a new \
+                             base backup instead, as `rejoin` does.";
+
 impl Diagnoser<'_> {
     /// `how` says how the server has ended.
     pub(super) fn explain_stop(self, finding: &Finding, cause: CauseName, how: &str) -> Analysis {
@@ -78,15 +81,9 @@ impl Diagnoser<'_> {
     /// Explains a standby or a former primary. None if it can simply be started.
     fn explain_stopped_member(self, finding: &Finding, primary: &NodeName) -> Option<Analysis> {
         let node = finding.node;
-        let has_signal = node.data_directory().map(|directory| directory.has_standby_signal);
-        let with_fix = |text: String, commands: &[Line]| Analysis {
-            fix: self.fill_steps(finding, commands, &self.values_of(finding)),
-            ..described(text).with_lab_command(Some(rejoin(&node.name)))
-        };
-
         if node.is_emptied() {
             let text = "Its data directory is empty now, so it needs a new base backup.";
-            return Some(with_fix(text.to_owned(), COPY_INTO_EMPTY));
+            return Some(self.fixed_by_rejoining(finding, text.to_owned(), COPY_INTO_EMPTY));
         }
         if let Some(copy) = node.new_data_copy() {
             let done = if copy.rewound {
@@ -98,45 +95,66 @@ impl Diagnoser<'_> {
                 "Its data has been {done}, which has also copied another server's settings. The fix gives it its own \
                  name and slot, and starts it as a standby."
             );
-            return Some(with_fix(text, START_COPY_AS_STANDBY).with_lab_command(Some(rebuild(&node.name))));
-        }
-        if !node.is_primary() {
-            return (has_signal == Some(false) && node.is_standby()).then(|| explain_missing_signal(node));
-        }
-        if has_signal == Some(true) && !self.has_wal_that_primary_lacks(node) {
-            let text = format!("It has standby.signal, and the fix starts it as a standby of {primary}.");
-            return Some(with_fix(text, START_COPY_AS_STANDBY));
+            let analysis = self.fixed_by_rejoining(finding, text, START_COPY_AS_STANDBY);
+            return Some(analysis.with_lab_command(Some(rebuild(&node.name))));
         }
 
-        let mut text = if has_signal == Some(true) {
+        // The role is that of its last sample, from before it stopped.
+        if node.is_primary() {
+            return Some(self.explain_former_primary(finding, primary));
+        }
+        let lacks_signal = node
+            .data_directory()
+            .is_some_and(|directory| !directory.has_standby_signal);
+        (lacks_signal && node.is_standby()).then(|| explain_missing_signal(node))
+    }
+
+    fn explain_former_primary(self, finding: &Finding, primary: &NodeName) -> Analysis {
+        let node = finding.node;
+        let has_signal = node
+            .data_directory()
+            .is_some_and(|directory| directory.has_standby_signal);
+        if has_signal && !self.has_wal_that_primary_lacks(node) {
+            let text = format!("It has standby.signal, and the fix starts it as a standby of {primary}.");
+            return self.fixed_by_rejoining(finding, text, START_COPY_AS_STANDBY);
+        }
+
+        let problem = if has_signal {
             format!("It has standby.signal, but it can't follow {primary}, because it has WAL from after their fork.")
         } else if self.primary_node().is_some_and(Node::is_down) {
             format!("{primary} is the primary now, although it is down.")
         } else {
             format!("{primary} is the primary now, so simply starting this node would give you two primaries.")
         };
-        let mut commands = REBUILD.to_vec();
-        if let Some(why) = self.why_rewind_would_fail(node, primary) {
-            text += &format!(" It needs a new base backup: {why}.");
-        } else {
-            text += " Rewinding it removes its slots. If pg_rewind can't find the WAL that it needs, take a new base \
-                     backup instead, as `rejoin` does.";
-            commands = REWIND.to_vec();
-            // pg_rewind runs crash recovery in single-user mode, which a standby refuses.
-            if has_signal == Some(true) {
-                commands.insert(0, REMOVE_SIGNAL);
-            }
-            if self
-                .discard_of_rejoin(&node.name)
-                .is_none_or(|discard| discard == Discard::Uncounted)
-            {
-                commands.push(DROP_UNUSED_SLOTS);
-            }
-        }
-        Some(Analysis {
+        let (advice, commands) = match self.why_rewind_would_fail(node, primary) {
+            Some(why) => (format!("It needs a new base backup: {why}."), REBUILD.to_vec()),
+            None => (REWIND_ADVICE.to_owned(), self.rewind_commands(node, has_signal)),
+        };
+        Analysis {
             remedy: Remedy::Rebuild,
-            ..with_fix(text, &commands)
-        })
+            ..self.fixed_by_rejoining(finding, format!("{problem} {advice}"), &commands)
+        }
+    }
+
+    fn rewind_commands(self, node: &Node, has_signal: bool) -> Vec<Line> {
+        let mut commands = REWIND.to_vec();
+        // pg_rewind runs crash recovery in single-user mode, which a standby refuses.
+        if has_signal {
+            commands.insert(0, REMOVE_SIGNAL);
+        }
+        let discard = self.discard_of_rejoin(&node.name);
+        if discard.is_none_or(|discard| discard == Discard::Uncounted) {
+            commands.push(DROP_UNUSED_SLOTS);
+        }
+        commands
+    }
+
+    /// These commands are the fix by hand, and `rejoin` is the lab command.
+    fn fixed_by_rejoining(self, finding: &Finding, text: String, commands: &[Line]) -> Analysis {
+        Analysis {
+            fix: self.fill_steps(finding, commands, &self.values_of(finding)),
+            ..described(text).with_lab_command(Some(rejoin(&finding.node.name)))
+        }
     }
 
     fn why_rewind_would_fail(self, node: &Node, source: &NodeName) -> Option<String> {

@@ -41,7 +41,7 @@ pub fn describe_lost_changes(by_writer: &[WriterChanges]) -> Option<String> {
     }
 }
 
-/// The result of two groups updating the same rows for a while.
+/// The result of two groups updating the same rows for a while. Each array but `counted` has one value for each side.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContentionResult {
     /// How many rows were changed.
@@ -52,7 +52,7 @@ pub struct ContentionResult {
     pub lost: [u64; 2],
     /// The copies afterwards.
     pub copies: DiffResult,
-    /// Changes on the first side by the counters in the rows, and by its journal, which has one row for each change.
+    /// Two counts of the first side's changes: the sum of its rows' counters, and the number of rows in its journal.
     #[serde(default)]
     pub counted: [u64; 2],
     /// How many more changes each side refused.
@@ -109,18 +109,18 @@ impl ContentionResult {
             [one, other] => format!(". Refused: {one} on {a}, {other} on {b}"),
         };
         let done = format!("{a} and {b} changed the same {rows}, {one} and {other} times{refused}");
-        let lost = match lost {
+        let outcome = match lost {
             0 => "No change was lost".to_owned(),
             n => format!("{n} of these {all} changes lost a conflict, and no client got an error"),
         };
-        let mut sentences = vec![done, lost];
+        let mut sentences = vec![done, outcome];
 
         let [in_rows, in_journal] = self.counted;
         if in_rows < in_journal {
             sentences.push(format!(
-"The counters in the rows add up to {in_rows}, but replab.changes lists {in_journal}, because a change that loses a \
- conflict also loses its increment"
-));
+                "The counters in the rows add up to {in_rows}, but replab.changes lists {in_journal}, because a change \
+                 that loses a conflict also loses its increment"
+            ));
         }
 
         sentences.push(self.copies.describe([a, b]));
@@ -131,42 +131,6 @@ impl ContentionResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn mix_round_trips() {
-        let mix: WriteMix = "60/30/10 over 50 rows".parse().unwrap();
-        assert_eq!(
-            mix,
-            WriteMix {
-                updates: 30,
-                deletes: 10,
-                rows: 50
-            }
-        );
-        assert_eq!(mix.to_string().parse(), Ok(mix));
-        assert_eq!(
-            "0/100/0".parse(),
-            Ok(WriteMix {
-                updates: 100,
-                deletes: 0,
-                rows: 100
-            })
-        );
-
-        for wrong in [
-            "",
-            "60/30",
-            "60/30/20",
-            "60/x/30/10",
-            "60/30/10 over",
-            "60/30/10 over 0 rows",
-            "a/b/c",
-            "300/1/1",
-            "1/1/98/0",
-        ] {
-            assert!(wrong.parse::<WriteMix>().is_err(), "{wrong}");
-        }
-    }
 
     #[test]
     fn change_is_lost_only_if_neither_side_has_it() {

@@ -54,3 +54,44 @@ impl FromStr for WriteMix {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mix_round_trips() {
+        let mix: WriteMix = "60/30/10 over 50 rows".parse().unwrap();
+        assert_eq!(
+            mix,
+            WriteMix {
+                updates: 30,
+                deletes: 10,
+                rows: 50
+            }
+        );
+        assert_eq!(mix.to_string().parse(), Ok(mix));
+        assert_eq!(
+            "0/100/0".parse(),
+            Ok(WriteMix {
+                updates: 100,
+                deletes: 0,
+                rows: 100
+            })
+        );
+
+        for wrong in [
+            "",
+            "60/30",
+            "60/30/20",
+            "60/x/30/10",
+            "60/30/10 over",
+            "60/30/10 over 0 rows",
+            "a/b/c",
+            "300/1/1",
+            "1/1/98/0",
+        ] {
+            assert!(wrong.parse::<WriteMix>().is_err(), "{wrong}");
+        }
+    }
+}

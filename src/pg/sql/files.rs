@@ -3,7 +3,8 @@
 //!
 //! A superuser runs these queries, so they must not find a function that a lesson has created in `public`.
 
-/// One JSON object, which `config_files::Facts` describes.
+/// One JSON object, which `config_files::Facts` describes. `pg_hba_file_rules` fails if its file is missing, so it is
+/// only read if `hba` has a modification time.
 pub(crate) const FACTS: &str = "\
 WITH lines AS MATERIALIZED (
     SELECT * FROM pg_show_all_file_settings()

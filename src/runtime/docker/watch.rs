@@ -78,33 +78,38 @@ impl EngineWatch {
         loop {
             let broken = self.handle_events_until_failure(since).await;
 
-            // An event stream may end although the engine answers, so check that first. After a lost ping there is
-            // nothing to check.
-            let mut is_reported = broken.is_lost;
-            if is_reported {
-                self.report_engine_unreachable(&broken.why, "a ping got no answer")
-                    .await;
-            }
-
-            let states = loop {
-                retry.tick().await;
-                match self.engine_time_and_node_states().await {
-                    Ok((at, states)) => {
-                        since = at;
-                        break states;
-                    }
-                    Err(why) if is_reported => tracing::debug!(why, "the engine is still unreachable"),
-                    Err(why) => {
-                        self.report_engine_unreachable(&broken.why, &why).await;
-                        is_reported = true;
-                    }
-                }
-            };
-            if is_reported {
-                self.events.send(RuntimeEvent::Engine(None)).await;
-            }
+            let states;
+            (since, states) = self.wait_for_engine(&broken, &mut retry).await;
             for (name, id, state) in states {
                 self.report_state(&name, &id, state, false).await;
+            }
+        }
+    }
+
+    /// Waits until the engine answers, and returns its time and the nodes' states. An event stream may end although the
+    /// engine answers, so an outage is only reported once a ping or a request has failed.
+    async fn wait_for_engine(&mut self, broken: &StreamFailure, retry: &mut Interval) -> (Timestamp, NodeStates) {
+        let mut is_reported = broken.is_lost;
+        if is_reported {
+            self.report_engine_unreachable(&broken.why, "a ping got no answer")
+                .await;
+        }
+
+        loop {
+            retry.tick().await;
+            match self.engine_time_and_node_states().await {
+                Ok(answer) => {
+                    if is_reported {
+                        // Without a reason, the event says that the outage is over.
+                        self.events.send(RuntimeEvent::Engine(None)).await;
+                    }
+                    return answer;
+                }
+                Err(why) if is_reported => tracing::debug!(why, "the engine is still unreachable"),
+                Err(why) => {
+                    self.report_engine_unreachable(&broken.why, &why).await;
+                    is_reported = true;
+                }
             }
         }
     }

@@ -4,7 +4,7 @@ use replab_data::failover::wal_reading::{WalRange, WalReading, WalRequest, WalWo
 use replab_data::tone::Tone;
 use replab_data::{ExactStep, Lsn, NodeName, Stamp};
 
-use super::WalCount;
+use super::StoredReading;
 use crate::effect::Effect;
 use crate::journal::{EntryKind, JournalEntry};
 use crate::{Model, ModelMut, Node};
@@ -16,7 +16,7 @@ const IDLE_PAUSE_MS: u64 = 15_000;
 /// The pause is also at least this multiple of the time that the reading took.
 const PAUSE_FACTOR: u64 = 5;
 
-impl WalCount {
+impl StoredReading {
     /// Whether a new reading could give another result.
     fn may_have_changed(&self, node: &Node) -> bool {
         let has_more = node.sample.as_ref().is_some_and(|sample| sample.wal > self.wal.end);
@@ -49,7 +49,7 @@ impl Model<'_> {
         ranges
     }
 
-    fn is_due(self, node: &Node, stored: &WalCount) -> bool {
+    fn is_due(self, node: &Node, stored: &StoredReading) -> bool {
         if stored.started_at < node.state_since {
             return true;
         }
@@ -70,10 +70,13 @@ impl Model<'_> {
         self,
         node: &Node,
         catalog_node: Option<&Node>,
-        needs_update: impl Fn(&WalCount) -> bool,
+        needs_update: impl Fn(&StoredReading) -> bool,
     ) -> Option<WalRequest> {
         let mut ranges = self.wanted_ranges(node);
-        ranges.retain(|(timeline, range)| self.stored_count(node, *timeline, range.from).is_none_or(&needs_update));
+        ranges.retain(|(timeline, range)| {
+            self.stored_reading(&node.name, *timeline, range.from)
+                .is_none_or(&needs_update)
+        });
         if ranges.is_empty() {
             return None;
         }
@@ -159,7 +162,7 @@ pub fn on_reading(model: &mut ModelMut, name: &NodeName, reading: WalReading) {
             continue;
         };
 
-        let mut count = WalCount {
+        let mut count = StoredReading {
             node: name.clone(),
             timeline,
             from: range.from,
@@ -175,7 +178,7 @@ pub fn on_reading(model: &mut ModelMut, name: &NodeName, reading: WalReading) {
             count.wal.count.unlogged_tables.clear();
         }
 
-        store(&mut model.wal_counts.counts, &node, count);
+        store(&mut model.wal_counts.readings, &node, count);
     }
     report_count(model, &node);
     if model.view().pending_start_of(name).is_some() {
@@ -208,10 +211,12 @@ fn known_end(node: &Node, range: &WalRange) -> Lsn {
 }
 
 /// An earlier count stays if it has found more, because the server's WAL may have been removed or rewound since.
-fn store(counts: &mut Vec<WalCount>, node: &Node, mut new: WalCount) {
-    let index = counts.iter().position(|old| old.is_of(node, new.timeline, new.from));
+fn store(counts: &mut Vec<StoredReading>, node: &Node, mut new: StoredReading) {
+    let index = counts
+        .iter()
+        .position(|old| old.is_of(&node.name, new.timeline, new.from));
     if let Some(old) = index.map(|index| counts.remove(index)) {
-        let size = |count: &WalCount| count.wal.count.transactions + count.wal.count.client_writes;
+        let size = |count: &StoredReading| count.wal.count.transactions + count.wal.count.client_writes;
         let is_worse = new.wal.end < old.wal.end || (!new.wal.count.is_exact && size(&new) <= size(&old));
         if is_worse {
             let may_be_more = old.was_growing || new.wal.end > old.wal.end;

@@ -198,7 +198,7 @@ fn describe_caveat(planned: &PlannedCommand) -> Option<String> {
         Caveat::ReplacesUnknownNames => "replaces the names that match none of the lab's standbys",
         Caveat::WeakensRule => "weakens the guarantee, so a failover could lose more; to keep it, add standbys instead",
         Caveat::SkipsTransaction => "discards that whole transaction on the subscriber",
-        Caveat::DoesNotCount => "goes ahead even if the rows can't be counted",
+        Caveat::SkipsCounting => "goes ahead even if the rows can't be counted",
         Caveat::SetsArchivedFilesAside => {
             let text = "The lab command moves the other primary's files out of the archive, so a restore can no longer \
                         recover the writes that only that server had.";

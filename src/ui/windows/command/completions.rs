@@ -6,18 +6,25 @@ use replab_lab::LabModel;
 
 use crate::input::keys::{EJECT, SHARE};
 
-/// Words of the prompt that are no commands: the word, its help, and what Enter does.
-const OTHERS: [(&str, &str, &str); 2] = [
-    (
-        EJECT,
-        "DIR: write this cluster as plain files for Docker Compose",
-        "Enter writes this cluster as files for Docker Compose into that new directory",
-    ),
-    (
-        SHARE,
-        "ADDRESS | off: share the lab with browsers",
-        "Enter shares the lab at this address",
-    ),
+/// A word of the prompt that isn't a lab command.
+struct PromptWord {
+    word: &'static str,
+    help: &'static str,
+    /// Shown once the word has been typed.
+    effect_of_enter: &'static str,
+}
+
+const PROMPT_WORDS: [PromptWord; 2] = [
+    PromptWord {
+        word: EJECT,
+        help: "DIR: write this cluster as plain files for Docker Compose",
+        effect_of_enter: "Enter writes this cluster as files for Docker Compose into that new directory",
+    },
+    PromptWord {
+        word: SHARE,
+        help: "ADDRESS | off: share the lab with browsers",
+        effect_of_enter: "Enter shares the lab at this address",
+    },
 ];
 
 const SETTINGS: &[(&str, &str)] = &[
@@ -82,8 +89,8 @@ fn general_completions(model: LabModel, typed: &str) -> Vec<Completion> {
     let Some((verb, args)) = typed.split_once(' ') else {
         return verb_completions(typed);
     };
-    if let Some((.., help)) = OTHERS.iter().find(|(word, ..)| *word == verb) {
-        return vec![new_completion(typed, *help)];
+    if let Some(other) = PROMPT_WORDS.iter().find(|other| other.word == verb) {
+        return vec![new_completion(typed, other.effect_of_enter)];
     }
     let Some(spec) = all_command_specs().find(|s| s.verb == verb) else {
         return Vec::new();
@@ -123,8 +130,8 @@ fn verb_completions(typed: &str) -> Vec<Completion> {
         .filter(|s| s.verb.starts_with(typed))
         .map(verb)
         .collect();
-    let others = OTHERS.iter().filter(|(word, ..)| word.starts_with(typed));
-    found.extend(others.map(|(word, help, _)| new_completion(format!("{word} "), *help)));
+    let others = PROMPT_WORDS.iter().filter(|other| other.word.starts_with(typed));
+    found.extend(others.map(|other| new_completion(format!("{} ", other.word), other.help)));
 
     if !typed.is_empty() {
         let mentions_typed =
@@ -198,18 +205,25 @@ fn argument_completions<'a>(
     found
 }
 
+/// A link is written as `A B`, as `A -> B` or as two sets of nodes, so any of the first arguments may be one of its ends.
+const LINK_ARGUMENTS: usize = 4;
+
+fn takes_link(usage: &str) -> bool {
+    usage.contains("A -> B")
+}
+
 /// Whether the argument at this position may name a node, by the command's usage.
 fn accepts_node(usage: &str, arg_index: usize) -> bool {
-    if usage.contains("A -> B") {
-        return arg_index < 4;
+    if takes_link(usage) {
+        return arg_index < LINK_ARGUMENTS;
     }
     has_placeholder(usage, arg_index, &["NODE", "STANDBY", "A"])
 }
 
 /// Whether the argument at this position is the end of a link, so that it may be the clients as well as a node.
 fn accepts_clients(usage: &str, arg_index: usize) -> bool {
-    if usage.contains("A -> B") {
-        return arg_index < 4;
+    if takes_link(usage) {
+        return arg_index < LINK_ARGUMENTS;
     }
     has_placeholder(usage, arg_index, &["A"])
 }
