@@ -1,8 +1,26 @@
 //! Evaluates what a program committed during a trial: the wire says which transactions it sent, and the database what
 //! they changed.
 //!
-//! A later transaction repeats an unanswered one if they share a statement or a row change of a kind that the program
-//! otherwise never repeats.
+//! # Terms
+//!
+//! - A statement's *shape* is a hash of its text without the values, and its *hash* includes them.
+//! - A *feature* is a kind and a value: a statement's shape and hash, or a row's table and operation and its contents.
+//! - A feature *identifies* a transaction if its kind has occurred before, and no two acknowledged transactions share
+//!   a value of that kind. `INSERT ... VALUES (17)` with a counter does, and `UPDATE ... SET n = n + 1` doesn't.
+//!
+//! # A commit without an answer
+//!
+//! `evaluate_retry` looks for its repetition in this order:
+//!
+//! 1. A later transaction has one of its identifying statements, or else one of its identifying rows. That is the
+//!    retry, and it is a duplicate if it has changed the data again.
+//! 2. A later transaction is identical, but so are others. The result is unknown.
+//! 3. A later transaction is more similar to it than any two others are. It may be a retry, so the result is unknown.
+//!
+//! # A transaction that was interrupted
+//!
+//! If a transfer usually debits and then credits, a later transaction that only credits is its *remainder*: the program
+//! has reconnected and continued in the middle. `find_remainder` looks for that.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -173,11 +191,8 @@ impl History {
 
     /// The first later transaction that has the first identifying feature of the one at `index`. `features` has those
     /// of each transaction.
-    ///
-    /// A feature identifies a transaction if its kind occurred before, and no two acknowledged transactions share a
-    /// value of that kind.
     fn find_repetition(&self, index: usize, features: &[Vec<Feature>]) -> Option<usize> {
-        *self.later_matches(index, features).first()?
+        self.later_matches(index, features).into_iter().next().flatten()
     }
 
     /// For each identifying feature of the transaction at `index`, the later transaction that has it too, if there is
@@ -228,6 +243,7 @@ impl History {
         let is_routine = earlier.clone().any(|(_, transaction)| has_first(transaction));
         let is_unusual = |transaction: &Transaction| !usual.contains(&shapes(transaction));
 
+        // If the program sends that very statement all the time, only an unusual transaction with it can be the retry.
         let is_retried = later
             .clone()
             .any(|(_, transaction)| has_first(transaction) && (!is_routine || is_unusual(transaction)));
@@ -329,40 +345,45 @@ impl<'a> Committed<'a> {
             return self.evaluate_repetition(index, repetition);
         }
 
-        let Some(original) = self.net[index].first() else {
+        let Some(original) = self.net[index].first().map(NetChange::describe) else {
             return Retry::None;
         };
+        if self.has_identical_successor(index) {
+            return Retry::Unknown(format!(
+                "It {original}. The program makes identical writes anyway, so a retry can't be recognised."
+            ));
+        }
 
+        let similar = self.find_similar_successor(index);
+        match similar.and_then(|other| self.changed_again(index, other)) {
+            Some(row) => Retry::Unknown(format!(
+                "It {original}. A later commit {}. No other two writes are so similar: it may be a retry with new values.",
+                row.describe()
+            )),
+            None => Retry::None,
+        }
+    }
+
+    fn has_identical_successor(&self, index: usize) -> bool {
         let is_identical = |other: usize| {
             self.rows[other] == self.rows[index]
                 || (self.statements[other] == self.statements[index] && !self.net[other].is_empty())
         };
-        if history
-            .acknowledged()
-            .any(|(other, _)| other > index && is_identical(other))
-        {
-            let why = format!(
-                "It {}. The program makes identical writes anyway, so a retry can't be recognised.",
-                original.describe()
-            );
-            return Retry::Unknown(why);
-        }
+        let mut acknowledged = self.history.acknowledged();
+        acknowledged.any(|(other, _)| other > index && is_identical(other))
+    }
 
+    fn find_similar_successor(&self, index: usize) -> Option<usize> {
         let features_of = |(rows, statements): (&Vec<NetChange>, &Vec<Feature>)| {
             let shape = statements.first().map_or(0, |first| first.kind);
             rows.iter().flat_map(|row| similarity_features(row, shape)).collect()
         };
         let features: Vec<Vec<Feature>> = self.net.iter().zip(&self.statements).map(features_of).collect();
-        let similar = history.later_matches(index, &features).into_iter().flatten().next();
-
-        match similar.and_then(|other| self.changed_again(index, other)) {
-            Some(row) => Retry::Unknown(format!(
-                "It {}. A later commit {}. No other two writes are so similar: it may be a retry with new values.",
-                original.describe(),
-                row.describe()
-            )),
-            None => Retry::None,
-        }
+        self.history
+            .later_matches(index, &features)
+            .into_iter()
+            .flatten()
+            .next()
     }
 
     fn evaluate_repetition(&self, index: usize, repetition: usize) -> Retry {

@@ -57,6 +57,7 @@ mod fault_experiment;
 mod feedback;
 mod following;
 mod goal_queries;
+mod last_rows;
 mod mistakes;
 mod query;
 mod reader;

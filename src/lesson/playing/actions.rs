@@ -50,7 +50,7 @@ impl LessonRunner<'_> {
     /// Starts these commands, all at once, and waits until they are done.
     pub(super) fn run_commands(&mut self, commands: &[Command]) -> bool {
         let Some(ops) = self.script.playback.progress.submitted_ops() else {
-            return !self.waits_for_last_rows(commands) && self.start_commands(commands);
+            return !self.poll_last_rows(commands) && self.start_commands(commands);
         };
 
         if self.is_in_progress(ops) {

@@ -1,11 +1,20 @@
 //! Follows the screen of the current text (`script/screens.rs`): when it is up to date, and until when it fits the text.
+//!
+//! A `TextScreen` begins when its text appears. From then on, three things are tracked:
+//!
+//! - It becomes *up to date* once every server has been sampled again, and then the watched query has been read.
+//! - It is *undisturbed* while the cluster is as the text describes it. The text's moment moves along during that time.
+//! - It is *closed* for good when the lesson runs its next step, or the learner begins their work.
+//!
+//! A reader gives the screen time by reading. If nobody reads, but a page or a slide will be made, the step waits as
+//! `Refreshing` instead, and keeps the `detail` and `wording` of its result until the screen is up to date.
 
 use replab_cluster::command::Command;
 use replab_cluster::effect::Effect;
 use replab_cluster::{Cluster, Group};
 use replab_data::{NodeName, Stamp};
 
-use crate::playing::LessonRunner;
+use crate::playing::{LessonRunner, last_rows};
 use crate::script::{HighlightTarget, ScreenPart, ScreenWait, Script, StepProgress, TextMoment, TextScreen};
 
 /// The state line reports a symptom after half a second, and a graph needs a few points.
@@ -18,14 +27,7 @@ pub fn on_watch_read(script: &mut Script, cluster: &Cluster, asked_at: Stamp, re
     let mut nodes = cluster.groups.iter().flat_map(|group| &group.nodes);
     let is_complete = nodes.all(|node| !node.is_responding() || read.contains(&node.name));
 
-    if script
-        .playback
-        .last_rows_asked_at
-        .take_if(|at| *at == asked_at)
-        .is_some()
-    {
-        script.playback.has_unwatched_sql = false;
-    }
+    last_rows::on_watch_read(script, asked_at);
     if let Some(screen) = &mut script.playback.text_screen
         && screen.watch_asked_at == Some(asked_at)
     {
@@ -39,12 +41,13 @@ impl LessonRunner<'_> {
     pub(super) fn pass_text(&mut self, detail: String, wording: String) -> bool {
         let script = &*self.script;
         let is_seen = script.is_fast_forwarding() && script.own_moment_of_text(script.playback.at).is_some();
-        let follows_text = script.playback.at > 0 && script.steps[script.playback.at - 1].is_text();
-        let is_same_screen = follows_text && self.current_step().holds.is_empty() && !self.highlights_reported_panel();
         if script.screen_wait == ScreenWait::None || script.is_interactive() || is_seen {
             return self.finish_with_summary(true, detail, wording);
         }
 
+        // Two texts in a row can share their screen, unless the second needs more than the first.
+        let follows_text = script.playback.at > 0 && script.steps[script.playback.at - 1].is_text();
+        let is_same_screen = follows_text && self.current_step().holds.is_empty() && !self.highlights_reported_panel();
         let was_up_to_date = script.playback.text_screen.is_some_and(|screen| screen.is_up_to_date);
         self.begin_text_screen(script.playback.at);
         if let Some(screen) = &mut self.script.playback.text_screen {
@@ -59,31 +62,6 @@ impl LessonRunner<'_> {
     pub(super) fn poll_refreshing_text(&mut self, detail: String, wording: String) -> bool {
         let is_ready = |screen: TextScreen| screen.is_up_to_date && screen.since < self.now();
         self.script.playback.text_screen.is_none_or(is_ready) && self.finish_with_summary(true, detail, wording)
-    }
-
-    /// Whether these commands must wait for a reading of the watched query. A server keeps its last rows on the screen
-    /// when it goes down, so those should include what the lesson has just written.
-    pub(super) fn waits_for_last_rows(&mut self, commands: &[Command]) -> bool {
-        let script = &*self.script;
-        let takes_node_down = commands
-            .iter()
-            .any(|command| command.facts().node_taken_down().is_some());
-        let shows_rows = script.screen_wait != ScreenWait::None && self.cluster.shared.watch.is_some();
-        if !takes_node_down || !shows_rows || !script.playback.has_unwatched_sql {
-            return false;
-        }
-
-        let now = self.now();
-        let Some(asked_at) = script.playback.last_rows_asked_at else {
-            self.script.playback.last_rows_asked_at = Some(now);
-            self.effects.push(Effect::ReadWatch(now));
-            return true;
-        };
-        let is_late = now.ms_since(asked_at) >= self.cluster.shared.extended(SETTLE_MS);
-        if is_late {
-            self.script.playback.last_rows_asked_at = None;
-        }
-        !is_late
     }
 
     /// Records that a text has appeared, unless that is known, or a jump only repeats it.
@@ -151,6 +129,7 @@ impl LessonRunner<'_> {
         }
     }
 
+    /// Whether the text's conditions hold, and neither the user nor a revision has changed the cluster that it is about.
     fn fits_cluster(&self, text_step: usize) -> bool {
         let script = &*self.script;
         let holds = match script.playback.progress {
@@ -171,7 +150,7 @@ impl LessonRunner<'_> {
             && script.playback.outdated.is_none()
     }
 
-    /// Whether the screen is up to date. The watched query is read last, so that the standbys have had some time.
+    /// Returns whether the screen is up to date. It asks for the watched query last, so that the standbys have had some time.
     fn poll_screen(&mut self, screen: &mut TextScreen) -> bool {
         let now = self.now();
         let waited_ms = now.ms_since(screen.since);

@@ -1,6 +1,16 @@
 //! Plays a lesson's commands on the real model, with ideal answers in place of servers. What depends on how a real run
-//! turns out is erased from the model: the state of such a node is `Unknown`, and a node whose role is unknown has no
-//! sample.
+//! turns out is erased from the model, so that `replab check` reports only what is certain.
+//!
+//! | if this is unknown | then |
+//! |---|---|
+//! | whether a node runs | its state is `NodeState::Unknown` |
+//! | a node's role | it has no sample |
+//! | whom a standby follows | it has no upstream |
+//! | whether its replay is paused | it is in `unknown_replay` |
+//! | which node is the primary | `knows_primary` is false, and the model has a guess |
+//! | the faults of the links | `knows_links` is false |
+//!
+//! A later command with a certain result, or a condition that the lesson waits for, makes such a fact known again.
 
 use std::collections::BTreeSet;
 
@@ -133,9 +143,24 @@ impl DryRun {
             return self.forget_servers();
         };
 
-        let facts = command.facts();
         let had_auto_failover = self.has_auto_failover();
         let links_before = self.lab.shared.links.clone();
+        self.run_on_model(command, may_fail);
+
+        let has_changed_links = links_before != self.lab.shared.links;
+        let is_link_fault = has_changed_links && !self.lab.shared.links.is_healthy();
+        let is_fault = is_link_fault || command.facts().node_taken_down().is_some();
+        // Automatic failover kills and promotes nodes on its own.
+        if self.has_auto_failover() && (is_fault || !had_auto_failover) {
+            self.mark_primary_unknown();
+        }
+        self.knows_links &= !(may_fail && has_changed_links);
+        self.forget_uncertain_effects(command, may_fail);
+    }
+
+    /// Runs a command as if it succeeded. Only a removal that may fail is left out, because its node may stay.
+    fn run_on_model(&mut self, command: &Command, may_fail: bool) {
+        let facts = command.facts();
         if *command == Command::HEAL {
             self.prepare_states_for_heal();
         }
@@ -158,13 +183,13 @@ impl DryRun {
             // A standby that is unreachable keeps its upstream for a while.
             self.forget_upstreams();
         }
+    }
 
-        let changed_links = links_before != self.lab.shared.links;
-        // Automatic failover kills and promotes nodes on its own.
-        let is_fault = facts.node_taken_down().is_some() || (changed_links && !self.lab.shared.links.is_healthy());
-        let may_fail_over = self.has_auto_failover() && (is_fault || !had_auto_failover);
-        let is_outcome_unknown = facts.names.is_empty() || (may_fail && command.promoted_standby().is_none());
-        if may_fail_over || (facts.primary_effect == PrimaryEffect::Changes && is_outcome_unknown) {
+    fn forget_uncertain_effects(&mut self, command: &Command, may_fail: bool) {
+        let facts = command.facts();
+        // A failover that names no node holds an election.
+        let is_winner_unknown = facts.names.is_empty() || (may_fail && command.promoted_standby().is_none());
+        if facts.primary_effect == PrimaryEffect::Changes && is_winner_unknown {
             self.mark_primary_unknown();
         }
 
@@ -173,7 +198,6 @@ impl DryRun {
             for name in facts.names.iter().chain(&facts.creates) {
                 self.mark_node_unknown(name);
             }
-            self.knows_links &= !changed_links;
         }
 
         if self.has_recovery_target {
@@ -378,7 +402,7 @@ impl DryRun {
         OpOutput::Plain
     }
 
-    /// Gives a sample to each node whose role the model knows.
+    /// Gives a sample to each node whose role the model knows, and drops the records that only real samples would end.
     fn fake_node_samples(&mut self) {
         for group in &mut self.lab.groups {
             if group.primary_node().is_none() {

@@ -1,7 +1,7 @@
 //! The screen without a lesson: the cluster, a row of numbers, and one panel, which is the timeline until the user asks
 //! for another. A tall screen has further panels below these.
 //!
-//! The layout depends on the screen's size, the number of nodes and the user's choices, but never on the lab's state.
+//! The layout depends on the screen's size, the cluster's shape and the user's choices. A fault never changes it.
 
 use ratatui::layout::Rect;
 
