@@ -154,11 +154,14 @@ pub(crate) async fn play(
     };
     let played = Box::pin(open_lab_then_start_screen(&recording, spec, mode)).await;
     let checked = finish_hand_in(&file, &name);
-    if (!common.quiet || !file.is_at_its_path())
-        && let Ok(text) = &checked
-    {
+    let message = match &checked {
+        Ok(text) => (!common.quiet || !file.is_at_its_path()).then(|| text.clone()),
+        // Only the lab's error is returned, but the student must also learn what has become of their work.
+        Err(why) => played.is_err().then(|| format!("{why:#}")),
+    };
+    if let Some(message) = message {
         // The terminal may be gone.
-        let _ = print_message(text);
+        let _ = print_message(&message);
     }
 
     let code = played?;
