@@ -31,7 +31,7 @@ pub(crate) async fn run(
     mode: &RunMode,
 ) -> Result<u8> {
     let mut course = common.open_course()?;
-    let named = lessons
+    let requested = lessons
         .iter()
         .map(|name| course.resolve(name))
         .collect::<Result<Vec<_>, _>>()?;
@@ -40,7 +40,7 @@ pub(crate) async fn run(
         course = BUILT_IN.clone();
     }
     let planned = if is_lecture { course.lecture } else { course.class };
-    let names = if named.is_empty() { planned } else { named };
+    let names = if requested.is_empty() { planned } else { requested };
     if names.is_empty() {
         let why = "this course has no lecture: add `lecture = [...]` or `extends_built_in = true` to its course.toml, or omit \
                    --lecture";

@@ -5,21 +5,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures_util::future::join_all;
-use replab_data::error_report::ErrorReport;
 use replab_data::event::Event;
 use replab_data::nodes::sample::{NodeObservation, Observation, Sample};
-use replab_data::text::summarize_output;
 use replab_data::work::comparison::{BenchTarget, ComparisonSubject};
-use replab_data::{NodeName, OpId, Stamp, lock_ignoring_poison, passwords};
+use replab_data::{NodeName, OpId, Stamp, lock_ignoring_poison};
 use replab_observe::addresses::AddressBook;
 use replab_observe::idle::IdleMode;
 use replab_observe::inspect::Controls;
-use replab_pg::conf::{InvalidSetting, PASSFILE, Setting};
-use replab_pg::console::Privileges;
-use replab_pg::control::{Control, ControlError};
-use replab_pg::secret::{Passwords, Secret, TemplateKey};
+use replab_pg::conf::Setting;
+use replab_pg::control::Control;
+use replab_pg::secret::{Passwords, TemplateKey};
 use replab_pg::versions::major_of;
-use replab_runtime::{AnyRuntime, NodePath, RuntimeError};
+use replab_runtime::AnyRuntime;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 

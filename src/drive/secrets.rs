@@ -1,42 +1,12 @@
 //! The lab's passwords: which to log in with, and how to keep them out of logs.
 
-use crate::Context;
-use crate::archive::store::StoreWatch;
-use crate::halts::Halts;
-use crate::lab::consoles::Consoles;
-use crate::link::Network;
-use crate::patroni::Patroni;
-use crate::repair_check::SharedBaseline;
-use crate::running_actions::RunningActions;
-use crate::server_clock::ServerClock;
-use crate::shell::psql::PsqlRoutes;
-use crate::stream_errors::StreamErrors;
-use crate::subscriptions::Subscriptions;
-use crate::trace::TraceGeneration;
-use crate::watch::Readers;
-use crate::workload::Clients;
-use crate::{Result, ShellActivity};
-use futures_util::future::join_all;
-use replab_data::error_report::ErrorReport;
-use replab_data::event::Event;
-use replab_data::nodes::sample::{NodeObservation, Observation, Sample};
-use replab_data::text::summarize_output;
-use replab_data::work::comparison::{BenchTarget, ComparisonSubject};
-use replab_data::{NodeName, OpId, Stamp, lock_ignoring_poison, passwords};
-use replab_observe::addresses::AddressBook;
-use replab_observe::idle::IdleMode;
-use replab_observe::inspect::Controls;
-use replab_pg::conf::{InvalidSetting, PASSFILE, Setting};
+use replab_data::{NodeName, passwords};
+use replab_pg::conf::PASSFILE;
 use replab_pg::console::Privileges;
-use replab_pg::control::{Control, ControlError};
-use replab_pg::secret::{Passwords, Secret, TemplateKey};
-use replab_pg::versions::major_of;
-use replab_runtime::{AnyRuntime, NodePath, RuntimeError};
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
-use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
+use replab_pg::secret::{Passwords, Secret};
+use replab_runtime::NodePath;
+
+use crate::Context;
 
 impl Context {
     /// All passwords of this lab.

@@ -1,12 +1,12 @@
 //! The report as JUnit's XML for CI systems: a test case for each step, for the bring-up, the verdict, and an aborted
 //! run.
 
+use replab_chaos::report::ChaosReport;
 use replab_lab::Lab;
 
 use super::Report;
 use super::markup::{Attribute, Markup};
 use super::sections::format_stamp;
-use replab_chaos::report::ChaosReport;
 
 pub enum TestStatus {
     Passed,

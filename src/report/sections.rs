@@ -2,6 +2,7 @@
 
 use std::iter::{once, repeat_n};
 
+use replab_chaos::report::{ChaosReport, RoundReport};
 use replab_cluster::LogEntry;
 use replab_cluster::journal::JournalEntry;
 use replab_cluster::work::loss_status::{LossState, LossStatus};
@@ -20,7 +21,6 @@ use crate::learner::LearnerReport;
 use crate::{
     FaultReport, HandoverReport, NodeReport, RejoinReport, Report, SideReport, StepReport, TimelineReport, archive,
 };
-use replab_chaos::report::{ChaosReport, RoundReport};
 
 const LOG_LINES: usize = 20;
 

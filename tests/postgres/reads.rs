@@ -126,7 +126,7 @@ async fn stale_read_counts_match_psql(mut harness: Harness) {
     assert!(missing.iter().sum::<u64>() > 0, "{missing:?}");
     let reads_there = |m: LabModel| {
         m.readers
-            .nodes
+            .totals_by_node
             .get(&now)
             .is_some_and(|tally| tally.evaluated_read_count() >= 400)
     };

@@ -1,47 +1,10 @@
 //! Informs the model of what the user is doing in the shells.
 
-use super::LabSession;
-use crate::app::class::share::{Classroom, seat};
-use crate::app::cmd::run;
-use crate::app::eject;
-use crate::app::exam::examiner::{LabHandle, shop};
-use crate::app::exam::testdb;
-use crate::app::print;
-use crate::app::recorder::Recorder;
-use crate::app::socket::{CommandSocket, PendingRequest, Reply, SocketAction, consent, open_requested_shell};
-use crate::app::text_screens::TextScreens;
-use color_eyre::eyre::{Result, WrapErr, eyre};
-use replab_cluster::LabStage;
-use replab_cluster::command::{Command, CommandOrigin, WhyCommand};
-use replab_cluster::effect::Effect;
-use replab_cluster::patroni::Patroni;
-use replab_data::event::Event;
-use replab_data::nodes::sample::Observation;
-use replab_data::text::count_with_noun;
-use replab_data::work::reads::ReadTargets;
-use replab_data::work::writer::WriterPlan;
-use replab_data::{NodeName, Stamp};
-use replab_drive::{Context, RoleHolders};
-use replab_lab::messages::{LabConfig, Msg};
-use replab_lab::{Lab, Submitted, apply};
-use replab_lesson::playback::Playback;
+use replab_data::Stamp;
+use replab_lab::messages::Msg;
 use replab_lesson::script::Script;
-use replab_pg::overload;
-use replab_pg::secret::TemplateKey;
-use replab_pg::sql::{DATABASE, LESSON_ROLE};
-use replab_recording::PasswordMask;
-use replab_runtime::AnyRuntime;
-use replab_scenario::SHIPPED;
-use replab_ui::class::Schedule;
-use replab_ui::class::notes::Notes;
-use replab_ui::input::keys::KeyInput;
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tokio::sync::{mpsc, watch};
-use tokio::time::{MissedTickBehavior, interval};
-use tokio_util::sync::DropGuard;
+
+use super::LabSession;
 
 impl LabSession {
     /// Reports the first typing of each turn, so that the lesson can tell the learner's work from the cluster's own.

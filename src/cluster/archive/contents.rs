@@ -1,17 +1,11 @@
 //! What the archive's contents mean for the cluster, and their description.
 
-use crate::archive::restorable;
-use crate::command::LabCommand;
-use crate::effect::{Effect, FollowUp};
-use crate::journal::EntryKind;
-use crate::{Group, Model, ModelMut, Node};
-use replab_data::NodeName;
 use replab_data::archive::CommandKind;
 use replab_data::archive::listing::Hole;
 use replab_data::archive::segment::Segment;
-use replab_data::nodes::sample::Sample;
 use replab_data::text::{count_with_noun, format_bytes, singular_or_plural};
-use replab_data::tone::Tone;
+
+use crate::{Group, Model, Node};
 
 impl Group {
     /// The holes to warn of. Those that `archive lose` made are left out, because they are shown as faults. So are gaps

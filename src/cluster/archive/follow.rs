@@ -1,18 +1,15 @@
 //! Follows what samples, logs and listings show of the archive, and enforces its size limit.
 
 use replab_data::NodeName;
-use replab_data::archive::CommandKind;
-use replab_data::archive::listing::Hole;
 use replab_data::archive::segment::Segment;
 use replab_data::nodes::sample::Sample;
-use replab_data::text::{count_with_noun, format_bytes, singular_or_plural};
 use replab_data::tone::Tone;
 
 use crate::archive::restorable;
 use crate::command::LabCommand;
 use crate::effect::{Effect, FollowUp};
 use crate::journal::EntryKind;
-use crate::{Group, Model, ModelMut, Node};
+use crate::{ModelMut, Node};
 
 /// Follows a node's new sample; `before` is the previous one.
 pub fn follow_sample(model: &mut ModelMut, name: &NodeName, before: Option<&Sample>) {

@@ -1,10 +1,7 @@
 //! Whom a standby follows, and whom it could follow.
 
 use crate::failover::primary_change::PrimaryChange;
-use crate::primaries::subscriptions::SubscriptionState;
-use crate::replication::status::{LinkStatus, StandbyStatus};
-use crate::{Cluster, Group, Model, Node};
-use replab_data::Lsn;
+use crate::{Group, Model, Node};
 
 impl Group {
     /// Whether the lab has made this node its primary since its last sample, which still shows a standby.

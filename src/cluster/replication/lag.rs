@@ -6,10 +6,8 @@
 
 use replab_data::Lsn;
 
-use crate::failover::primary_change::PrimaryChange;
-use crate::primaries::subscriptions::SubscriptionState;
 use crate::replication::status::{LinkStatus, StagePositions, StandbyStatus};
-use crate::{Cluster, Group, Model, Node};
+use crate::{Model, Node};
 
 /// Up to five heartbeats of 200 bytes may be in transit to a standby that is up to date.
 const HEARTBEATS_IN_TRANSIT_BYTES: u64 = 1_024;

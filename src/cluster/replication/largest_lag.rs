@@ -1,10 +1,8 @@
 //! The one number for the lag of a whole lab.
 
-use crate::failover::primary_change::PrimaryChange;
 use crate::primaries::subscriptions::SubscriptionState;
 use crate::replication::status::{LinkStatus, StandbyStatus};
-use crate::{Cluster, Group, Model, Node};
-use replab_data::Lsn;
+use crate::{Cluster, Model, Node};
 
 /// How far the slowest standby or subscriber is behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

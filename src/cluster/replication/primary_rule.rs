@@ -1,33 +1,8 @@
 //! The synchronous rule of a group's primary.
 
-use crate::archive::Archive;
-use crate::command::Command;
-use crate::failover::detector::Detector;
-use crate::failover::downtime;
-use crate::failover::handover::{Handover, Timeline};
-use crate::failover::primary_change::PrimaryChange;
-use crate::failover::wal_counts::WalCounts;
-use crate::fault_log::FaultSpan;
-use crate::incident::IncidentLog;
-use crate::nodes::roles::SeenPromotion;
-use crate::old_rules::OldRule;
-use crate::patroni::Patroni;
-use crate::restore::RecoveryLog;
-use crate::work::commit_cost::CommitCost;
-use crate::work::crash::Crash;
-use crate::work::history::ChartHistory;
-use crate::work::ledger::Ledger;
-use crate::work::verdict::Verification;
-use crate::work::{durability_guarantee, readers};
-use crate::{LabStage, Model, ModelMut, Node, Writer};
-use replab_data::failover::histories::Rejoined;
-use replab_data::network::links::{self, LinkEnd};
-use replab_data::nodes::sample::NodeState;
-use replab_data::nodes::topology::GroupName;
 use replab_data::sync_rule::SyncRule;
-use replab_data::{Lsn, NodeName, OpId, Stamp};
-use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{Group, Node};
 
 impl Group {
     /// `synchronous_standby_names` of the primary, by its last sample.

@@ -1,11 +1,9 @@
 //! When a standby that PostgreSQL still lists counts as silent. The heartbeat makes a working one reply all the time.
 
-use crate::replication::wal_senders::{SenderMatch, has_name};
-use crate::{LabStage, Model, Node};
 use replab_data::network::links::DirectionFaults;
-use replab_data::nodes::sample::{ReceiverRow, SenderRow};
-use replab_data::terms::{Stream, SyncState};
-use replab_data::{Lsn, NodeName};
+use replab_data::nodes::sample::SenderRow;
+
+use crate::{LabStage, Model, Node};
 
 /// A standby that hasn't replied for this long, while the heartbeat makes it reply every 100 ms, is silent.
 pub(crate) const SILENT_US: i64 = 500_000;

@@ -1,13 +1,12 @@
 //! How each standby replicates from its upstream. Streaming, last known, disconnected and
 //! unreachable are different things, idle isn't lag, and old values carry their age.
 
-use replab_data::network::links::DirectionFaults;
 use replab_data::nodes::sample::{ReceiverRow, SenderRow};
 use replab_data::terms::{Stream, SyncState};
 use replab_data::{Lsn, NodeName};
 
 use crate::replication::wal_senders::{SenderMatch, has_name};
-use crate::{LabStage, Model, Node};
+use crate::{Model, Node};
 
 /// More WAL than this, in bytes a second, isn't the heartbeat alone. A beat is an update in place and its commit, 200
 /// bytes in the shipped recordings, so ten beats are 2 kB; the rest is a margin for locks of its row, running-xacts

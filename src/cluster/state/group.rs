@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use replab_data::failover::histories::Rejoined;
-use replab_data::network::links::{self, LinkEnd};
 use replab_data::nodes::sample::NodeState;
 use replab_data::nodes::topology::GroupName;
 use replab_data::sync_rule::SyncRule;

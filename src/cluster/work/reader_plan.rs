@@ -1,16 +1,12 @@
 //! What the readers are asked to do, as the `readers` command spells it.
 
-use crate::ModelMut;
-use crate::work::stale_share::{RecentReads, StaleShare};
-use replab_data::nodes::topology::RegionName;
-use replab_data::terms::CommitLevel;
-use replab_data::text::quote_input;
-use replab_data::work::reads::{ReadPulse, ReadStats, ReadTargets};
-use replab_data::{NodeName, Stamp};
-use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::str::FromStr;
+
+use replab_data::NodeName;
+use replab_data::nodes::topology::RegionName;
+use replab_data::text::quote_input;
+use serde::{Deserialize, Serialize};
 
 /// Reads a second by default.
 const DEFAULT_RATE: u32 = 100;

@@ -2,12 +2,8 @@
 //! Which of that client's writes were acknowledged before is known, so missing writes are counted, not guessed.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
-use std::str::FromStr;
 
-use replab_data::nodes::topology::RegionName;
 use replab_data::terms::CommitLevel;
-use replab_data::text::quote_input;
 use replab_data::work::reads::{ReadPulse, ReadStats, ReadTargets};
 use replab_data::{NodeName, Stamp};
 use serde::{Deserialize, Serialize};

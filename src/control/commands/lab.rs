@@ -2,19 +2,12 @@
 
 use replab_cluster::command::{CommandOrigin, LabCommand};
 use replab_cluster::effect::Effect;
-use replab_cluster::work::loss_status::{ChangeLoss, Doubt, Loss};
-use replab_cluster::work::verdict::{self, SplitBrainSide, Verdict, Verification, VerificationInput};
 use replab_cluster::{LabStage, Model, ModelMut, Op};
 use replab_data::action::{Action, Sql, SqlRights};
 use replab_data::durations::format_seconds;
 use replab_data::nodes::sql_result::{SqlResult, summarize_result};
-use replab_data::nodes::topology::lab_identity_text;
 use replab_data::outcome::OpOutput;
-use replab_data::primaries::row_changes;
-use replab_data::text::count_with_noun;
 use replab_data::tone::Tone;
-use replab_data::work::node_rows::ClusterReading;
-use replab_data::work::write_ids::{WriteIds, count_ids, format_first_ids, ids_difference, ids_union};
 use replab_data::{NodeName, OpId};
 
 use crate::commands::checks::require_node;

@@ -1,23 +1,15 @@
 //! Turns the rows that `verify` has read into a verdict, and puts that into words.
 
-use crate::commands::checks::require_node;
-use crate::commands::handler::{CommandHandler, Completed, Started, ValidationResult};
-use replab_cluster::command::{CommandOrigin, LabCommand};
-use replab_cluster::effect::Effect;
 use replab_cluster::work::loss_status::{ChangeLoss, Doubt, Loss};
 use replab_cluster::work::verdict::{self, SplitBrainSide, Verdict, Verification, VerificationInput};
-use replab_cluster::{LabStage, Model, ModelMut, Op};
-use replab_data::action::{Action, Sql, SqlRights};
-use replab_data::durations::format_seconds;
-use replab_data::nodes::sql_result::{SqlResult, summarize_result};
+use replab_cluster::{Model, ModelMut, Op};
+use replab_data::NodeName;
 use replab_data::nodes::topology::lab_identity_text;
-use replab_data::outcome::OpOutput;
 use replab_data::primaries::row_changes;
 use replab_data::text::count_with_noun;
 use replab_data::tone::Tone;
 use replab_data::work::node_rows::ClusterReading;
 use replab_data::work::write_ids::{WriteIds, count_ids, format_first_ids, ids_difference, ids_union};
-use replab_data::{NodeName, OpId};
 
 /// Compares the rows that `verify` has read with the ledger, and keeps the verdict.
 pub(super) fn record_verification(model: &mut ModelMut, reading: &ClusterReading, op: &Op) {

@@ -101,7 +101,7 @@ impl Diagnoser<'_> {
 
         // The role is that of its last sample, from before it stopped.
         if node.is_primary() {
-            return Some(self.explain_former_primary(finding, primary));
+            return Some(self.explain_stopped_former_primary(finding, primary));
         }
         let lacks_signal = node
             .data_directory()
@@ -109,7 +109,7 @@ impl Diagnoser<'_> {
         (lacks_signal && node.is_standby()).then(|| explain_missing_signal(node))
     }
 
-    fn explain_former_primary(self, finding: &Finding, primary: &NodeName) -> Analysis {
+    fn explain_stopped_former_primary(self, finding: &Finding, primary: &NodeName) -> Analysis {
         let node = finding.node;
         let has_signal = node
             .data_directory()

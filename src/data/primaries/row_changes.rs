@@ -3,14 +3,12 @@
 //! it.
 
 use std::collections::BTreeSet;
-use std::fmt;
-use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
 use crate::nodes::topology::GroupName;
 use crate::primaries::shared_rows::DiffResult;
-use crate::text::{count_with_noun, joined, quote_input};
+use crate::text::{count_with_noun, joined};
 
 /// What a server has of the changes made on one server, another or itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

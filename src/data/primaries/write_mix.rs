@@ -1,12 +1,11 @@
 //! The shares of inserts, updates and deletes that the lab's clients make.
 
-use crate::nodes::topology::GroupName;
-use crate::primaries::shared_rows::DiffResult;
-use crate::text::{count_with_noun, joined, quote_input};
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::text::quote_input;
 
 /// What the writers do besides inserting: some writes also change or delete a row that all groups share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

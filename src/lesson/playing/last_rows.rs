@@ -1,12 +1,12 @@
 //! A server keeps its last rows on the screen when it goes down. So before a lesson takes one down, it has the watched
 //! query read again, if it has run SQL since the last such reading.
 
-use crate::playing::LessonRunner;
-use crate::script::{HighlightTarget, ScreenPart, ScreenWait, Script, StepProgress, TextMoment, TextScreen};
 use replab_cluster::command::Command;
 use replab_cluster::effect::Effect;
-use replab_cluster::{Cluster, Group};
-use replab_data::{NodeName, Stamp};
+use replab_data::Stamp;
+
+use crate::playing::LessonRunner;
+use crate::script::{ScreenWait, Script};
 
 const TIMEOUT_MS: u64 = 1_000;
 

@@ -9,7 +9,6 @@
 //! A reader gives the screen time by reading. If nobody reads, but a page or a slide will be made, the step waits as
 //! `Refreshing` instead, and keeps the `detail` and `wording` of its result until the screen is up to date.
 
-use replab_cluster::command::Command;
 use replab_cluster::effect::Effect;
 use replab_cluster::{Cluster, Group};
 use replab_data::{NodeName, Stamp};

@@ -129,7 +129,7 @@ pub async fn capture(harness: &mut Harness, route: &str) -> ReadCapture {
         remote_apply: model.writer.level() == CommitLevel::RemoteApply,
         nodes: model
             .readers
-            .nodes
+            .totals_by_node
             .iter()
             .map(|(node, tally)| (node.to_string(), tally.clone()))
             .collect(),

@@ -2,8 +2,9 @@
 
 #![allow(clippy::wildcard_imports, reason = "what the models are made of")]
 
-use super::*;
 use replab_lesson::script::ScriptFile;
+
+use super::*;
 
 /// The frozen picture inside a lesson.
 pub fn lesson() -> Lab {
