@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Times the README's two commands on HEAD, against those of a release (default: the last one). It also times the release
-# build, and compares a sandbox's CPU time and commit latency with each of HEAD's programs.
+# Times the README's two commands, and the rebuild after a message was reworded, on HEAD against a release (default: the
+# last one). It also times the release build, and compares a sandbox's CPU time and commit latency under `cargo run`.
 # Usage: bash benches/build-time.sh [COMMIT [DIR]]. With DIR, the builds are kept there, to compare their benchmarks.
 # Needs Linux, tmux and an installed PostgreSQL. Takes 30 to 45 minutes on two cores.
 set -euo pipefail
@@ -33,6 +33,16 @@ seconds() {
     fi
     echo "      $1: cargo ${*:2} took $((SECONDS - start)) s" >&2
     echo $((SECONDS - start))
+}
+
+# seconds_to_reword NAME MESSAGE: how long `cargo run` takes to build after a change of that message.
+seconds_to_reword() {
+    local file
+    file=$(git -C "$work/$1" grep --files-with-matches --fixed-strings "$2" -- src)
+    sed -i "s/$2/& Reworded./" "$work/$1/$file"
+    seconds "$1" build --package replab
+    git -C "$work/$1" checkout --quiet -- "$file"
+    seconds "$1" build --package replab >/dev/null
 }
 
 # in_sandbox PROGRAM FUNCTION: opens a sandbox, and calls the function with the program and its process id. The sandbox
@@ -85,9 +95,14 @@ their_tests=$(seconds baseline test)
 report "seconds until the start screen" "$our_build" "$their_build" 0.7
 report "seconds for both commands" $((our_build + our_tests)) $((their_build + their_tests)) 0.6
 
+# The first is a finding's text, and the second is in the largest crate.
+for message in "It was asked to shut down." "so its pg_wal is growing: correct the directory"; do
+    report "seconds to rebuild after rewording" "$(seconds_to_reword head "$message")" "$(seconds_to_reword baseline "$message")" 1
+done
+
 seconds head build --package replab --release >/dev/null
 dev_cpu=$(in_sandbox "$work/head/target/debug/replab" idle_microseconds)
-release_cpu=$(in_sandbox "$work/head/target/release/replab" idle_microseconds)
+their_cpu=$(in_sandbox "$work/baseline/target/debug/replab" idle_microseconds)
 # The latency varies by a fifth from one sandbox to the next.
 dev_latency=0 release_latency=0
 for _ in 1 2 3; do
@@ -95,5 +110,5 @@ for _ in 1 2 3; do
     release_latency=$((release_latency + $(in_sandbox "$work/head/target/release/replab" latency_microseconds)))
 done
 
-report "idle CPU microseconds against the release build" "$dev_cpu" "$release_cpu" 1.5
+report "idle CPU microseconds" "$dev_cpu" "$their_cpu" 1.33
 report "commit latency in microseconds against the release build" $((dev_latency / 3)) $((release_latency / 3)) 1.2
