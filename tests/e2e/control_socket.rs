@@ -270,7 +270,7 @@ fn notes_at(step: usize) -> Notes {
 #[lab_test]
 fn notes_describe_each_step() {
     let notes = [0, 1, 2].map(|step| notes_at(step).to_plain_text(0));
-    insta::assert_snapshot!("notes_of_a_talk", notes.concat());
+    assert_snapshot!("notes_of_a_talk", notes.concat());
 }
 
 /// The presenter's notes, on a screen and as lines, while the lesson runs in another terminal.

@@ -1,5 +1,12 @@
 //! End-to-end tests of the binary: output, exit codes, the screen in a pseudo-terminal, and leftovers.
 
+/// Like insta's macro, but the file's name lacks the program's, because `quick` and `postgres` share the snapshots.
+macro_rules! assert_snapshot {
+    ($name:literal, $text:expr) => {
+        insta::with_settings!({ prepend_module_to_snapshot => false }, { insta::assert_snapshot!($name, $text) })
+    };
+}
+
 mod applications;
 mod browser;
 mod chaos;

@@ -1,6 +1,5 @@
 //! Report formats: snapshots, escaping, and output of a real run.
 
-use insta::assert_snapshot;
 use proptest::prelude::*;
 use replab_chaos::report::{ActionReport, ChaosReport, RoundReport};
 use replab_cluster::LogEntry;

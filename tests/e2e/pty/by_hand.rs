@@ -848,5 +848,5 @@ fn every_detour_finds_its_step_and_its_feedback() {
             }
         }
     }
-    insta::assert_snapshot!("feedback_on_mistakes", lines.join("\n"));
+    assert_snapshot!("feedback_on_mistakes", lines.join("\n"));
 }
