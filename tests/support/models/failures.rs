@@ -269,7 +269,7 @@ pub fn promoted() -> Lab {
         ..TransactionCount::zero()
     };
     let counts = serde_json::json!({"pending": [], "reported": {}, "discarding": {}, "first_starts_us": {},
-        "counts": [{
+        "readings": [{
         "node": "p", "timeline": 0, "from": Lsn(WAL), "wal": {"count": count, "end": Lsn(WAL + 1_400)},
         "was_growing": false, "has_failed": false, "started_at": at(191.3), "took_ms": 20,
     }]});
