@@ -45,7 +45,7 @@ const SIDE_SUBJECTS: [SideSubject; 7] = [
         files: &["assets/eject", "src/app/eject", "tests/e2e/eject"],
     },
     SideSubject {
-        tests: &["checks::", "recipes::", "recipes/"],
+        tests: &["checks::", "recipes::"],
         files: &[
             "assets/checks.sql",
             "assets/recipes.toml",
