@@ -30,13 +30,29 @@ fn read_blob(id: &str) -> Option<Vec<u8>> {
     output.status.success().then_some(output.stdout)
 }
 
-#[lab_test(extended)]
-fn every_recording_keeps_its_outcomes() {
+/// On a busy machine, one test for all recordings would time out.
+macro_rules! in_parts {
+    ($($name:ident)*) => {
+        const PARTS: &[&str] = &[$(stringify!($name)),*];
+        $(
+            #[lab_test(extended, without_docker)]
+            fn $name() {
+                let part = PARTS.iter().position(|name| *name == stringify!($name));
+                recordings_keep_their_outcomes(part.unwrap());
+            }
+        )*
+    };
+}
+
+in_parts!(part_1 part_2 part_3 part_4 part_5 part_6 part_7 part_8);
+
+fn recordings_keep_their_outcomes(part: usize) {
     let header = Header {
         replab_recording: FORMAT,
         ..Header::default()
     };
-    for line in include_str!("../recordings/history.txt").lines() {
+    let lines = include_str!("../recordings/history.txt").lines();
+    for line in lines.skip(part).step_by(PARTS.len()) {
         let (id, pinned) = line.split_once(' ').unwrap();
         let Some(file) = read_blob(id) else {
             require(false, "the git history is missing, or the clone is shallow");
