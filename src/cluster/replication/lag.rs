@@ -101,10 +101,13 @@ impl Model<'_> {
             };
         }
 
-        let upstream_path = upstream
-            .filter(|_| is_connected && hops > 0)
-            .map(|upstream| self.path_to_primary(upstream, hops - 1))
-            .filter(|path| path.is_unbroken);
+        let upstream_path = match upstream {
+            Some(upstream) if is_connected && hops > 0 => {
+                let path = self.path_to_primary(upstream, hops - 1);
+                path.is_unbroken.then_some(path)
+            }
+            _ => None,
+        };
         match &upstream_path {
             Some(path) => status.add_lag_of_upstream(&path.status),
             None => self.compare_cut_off_standby(node, &mut status),

@@ -185,7 +185,7 @@ impl Script {
         let is_learners_attempt = self.playback.jump.is_none() && !self.playback.showing_solution;
         let is_open = is_learners_attempt && (self.is_awaiting_answer() || self.has_open_task());
         self.learner.has_worked_on_task |= is_open && self.has_open_task() && self.learner.shells > 0;
-        let open = self.current_step_id().filter(|_| is_open);
+        let open = if is_open { self.current_step_id() } else { None };
         if open != self.learner.attempt.map(|(id, _)| id) {
             if let Some((id, since)) = self.learner.attempt {
                 self.learner.steps.entry(id).or_default().ms += now.ms_since(since);

@@ -38,7 +38,8 @@ pub(super) fn write(
         .iter()
         .filter_map(|moment| Some((script?.step_index(moment.step)?, moment)))
         .collect();
-    let Some(script) = script.filter(|_| !moments.is_empty()) else {
+    let script_with_texts = if moments.is_empty() { None } else { script };
+    let Some(script) = script_with_texts else {
         bail!(UsageError(format!(
             "{} has no lesson's texts; --svg AT exports the screen at a moment",
             recorded.name
