@@ -5,24 +5,27 @@
 //! 1. Add a row to `symptoms!`. `SymptomSpec` in `src/cluster/symptom.rs` explains the fields. Choose the name
 //!    and the `level` carefully: scripts see the name as `state`, and a `Problem` makes `replab status` exit with 1. If
 //!    a healthy cluster can show the symptom briefly, set `grace_ms`.
-//! 2. If the lab doesn't collect the evidence yet, add it to the sample query in `src/pg/sql.rs`, or to the less
-//!    frequent inspection in `src/pg/sql/inspection.rs`. The inspection's result passes through `src/pg/control/` and
-//!    `src/observe/inspect.rs` to `src/data/nodes/inspection.rs`. Give any new field in the model
-//!    `#[serde(default)]`, so that older recordings still load.
+//! 2. If the lab doesn't collect the evidence yet, add it to one of these queries. Their columns are read by position,
+//!    in `src/pg/control/`. Give the new field `#[serde(default)]`, so that older recordings still load.
+//!    - A setting belongs in `LOADED_SETTINGS` in `src/pg/sql.rs`, which runs after each reload. It passes through
+//!      `LoadedSettings` to `Setup` in `src/data/nodes/setup.rs`.
+//!    - A value that changes quickly belongs in the sample, in `src/pg/sql/sample.rs`.
+//!    - Anything else belongs in the less frequent inspection, in `src/pg/sql/inspection.rs`. Its result passes
+//!      through `src/observe/inspect.rs` to `src/data/nodes/inspection.rs`.
 //! 3. Add the check to a module in `src/control/diagnosis/health/`. `pending_restart` in `safeguards.rs` is a short
 //!    example. Make sure that it is reached from `current_symptoms` in `src/control/diagnosis/health.rs`.
 //! 4. Name the cause in `CauseName`, in `src/data/log/cause_name.rs`; scripts see it as `cause`. Have the check
 //!    supply it, with `explained(cause, text).with_evidence(lines)`. Only add a fix if the evidence points to one.
 //!    Passing `Cause::Unknown` also compiles, but the user is then told that the log doesn't say why, unless you add an
-//!    arm to `explain_symptom` in `src/control/diagnosis/analysis.rs`. If a lab command repairs it, add that to
-//!    `fix_from_cluster` in `src/control/diagnosis/advice.rs`.
+//!    arm to `explain_symptom` in `src/control/diagnosis/analysis.rs`. If a lab command repairs it, name that
+//!    with `fixed_by`, from the same file.
 //! 5. The finding now appears in the header, the journal, `why`, `status` and reports. If the header or the journal
 //!    already reports the same thing, suppress the duplicate in `needs_badge` or `has_own_event`.
 //! 6. Provoke it on real servers. Use `tests/course/failures.toml` if the course teaches the failure, and
 //!    `tests/postgres/causes/symptoms.rs` otherwise. If the course teaches it and SQL can detect it,
 //!    `assets/checks.sql` must show it too. Add a `[[healthy]]` case for any valid setup that looks similar.
-//! 7. Regenerate the manual's tables. If you added a problem, mention it in `CHANGELOG.md`, because it changes the
-//!    exit code.
+//! 7. Regenerate the manual's tables with `REPLAB_BLESS=1 cargo test --test model docs_`. If you added a problem,
+//!    mention it in `CHANGELOG.md`, because it changes the exit code.
 
 use replab_data::worded;
 use serde::{Deserialize, Serialize};
