@@ -61,6 +61,7 @@ const SIDE_SUBJECTS: [SideSubject; 7] = [
             "assets/exam",
             "src/app/exam",
             "src/exam",
+            "src/relay/packet_drop",
             "tests/clients",
             "tests/e2e/exam",
             "tests/e2e/testdb",
@@ -100,10 +101,16 @@ impl SideSubject {
     }
 }
 
-/// The paths that differ between this commit and the working tree.
+/// The paths that differ between this commit and the working tree, including new files that git doesn't track yet.
 pub fn changed_files(commit: &str) -> Result<Vec<String>, String> {
+    let mut paths = git_lines(&["diff", "--name-only", "--no-renames", "--end-of-options", commit, "--"])?;
+    paths.extend(git_lines(&["ls-files", "--others", "--exclude-standard"])?);
+    Ok(paths)
+}
+
+fn git_lines(args: &[&str]) -> Result<Vec<String>, String> {
     let output = Command::new("git")
-        .args(["diff", "--name-only", "--no-renames", "--end-of-options", commit, "--"])
+        .args(args)
         .current_dir(ROOT)
         .output()
         .map_err(|error| format!("can't run git: {error}"))?;
