@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use replab_data::text::{shell_quote_if_needed, toml_file_stem};
 
-use crate::{Consent, Diagnostics, Edition, LoadError, Scenario};
+use crate::{Diagnostics, LoadError, Scenario};
 
 mod attempt_rule;
 mod due_date;
@@ -255,7 +255,7 @@ impl Course {
     /// Reads all lessons, in the course's order, to list them. Shell steps are no error here, so the result must not be
     /// played.
     pub fn read_for_listing(&self) -> Result<Vec<Scenario>, LoadError> {
-        let read = |lesson: &CourseLesson| crate::load_with(&lesson.source, Edition::default(), Consent::Given);
+        let read = |lesson: &CourseLesson| crate::load_for_listing(&lesson.source);
         self.lessons.iter().map(read).collect()
     }
 }

@@ -11,7 +11,7 @@ use replab_data::text::joined;
 use replab_data::units::{TIMES, format_exact};
 use replab_data::work::writer::{Rate, WriterPlan};
 
-use crate::{Consent, Edition, Severity, file};
+use crate::{Consent, Severity, check_with};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum DraftStep {
@@ -70,8 +70,7 @@ impl Draft {
         let mut left_out = BTreeMap::new();
         loop {
             let (text, lines) = self.toml_and_step_line_numbers(&left_out);
-            let (_, diagnostics) = file::parse_scenario("export", &text, Edition::default(), consent);
-            let diagnostics = diagnostics.for_author().shown;
+            let diagnostics = check_with("export", &text, consent).shown;
             let Some(error) = diagnostics.iter().find(|c| c.severity == Severity::Error) else {
                 let reasons = left_out
                     .iter()

@@ -18,6 +18,14 @@ use crate::{
     Consent, Diagnostics, Scenario, cluster, fields, flow, is_trusted, markdown, recipes, settings, student_copy,
 };
 
+/// What a lesson is read for. A valid lesson gives the same result for both.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    PlayOrCheck,
+    /// A built-in lesson's commands aren't validated, because that takes half of the time.
+    List,
+}
+
 /// Reads a lesson with the steps of this edition; None if there is an error. The diagnostics cover the steps of all
 /// editions: of every PostgreSQL version and of every built-in solution.
 pub(crate) fn parse_scenario(
@@ -25,12 +33,14 @@ pub(crate) fn parse_scenario(
     source: &str,
     edition: Edition,
     consent: Consent,
+    purpose: Purpose,
 ) -> (Option<Scenario>, Diagnostics) {
     let is_trusted = is_trusted(source);
     let source = &*student_copy::variants::decode(source);
 
     let mut reader = FileReader::new(name, source);
     reader.allows_shell = is_trusted || consent == Consent::Given;
+    reader.validates_commands = !is_trusted || purpose == Purpose::PlayOrCheck;
 
     let tree = reader.parse_and_check_toml(&fields::LESSON);
     let lesson = tree.and_then(|tree| {

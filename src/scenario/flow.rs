@@ -76,7 +76,7 @@ struct FlowChecker<'r, 'a> {
     sessions: BTreeMap<NodeName, NodeName>,
     /// Sessions that the server closed, as a condition of the lesson says.
     closed: BTreeSet<NodeName>,
-    /// False once a step couldn't be played because of an error.
+    /// False once a step couldn't be played because of an error, and if commands aren't validated.
     knows_state: bool,
     /// Whether `verify` may have run since the primary last changed.
     has_verified: bool,
@@ -88,6 +88,7 @@ struct FlowChecker<'r, 'a> {
 /// Checks the steps. A step that names only its session gets the session's node.
 pub(crate) fn check(reader: &mut FileReader<'_>, header: &LessonHeader<'_>, steps: &mut [SpannedStep]) {
     let run = DryRun::new(header.topology);
+    let knows_state = header.is_complete && reader.validates_commands;
     let mut checker = FlowChecker {
         reader,
         header,
@@ -95,7 +96,7 @@ pub(crate) fn check(reader: &mut FileReader<'_>, header: &LessonHeader<'_>, step
         since_wait: None,
         sessions: BTreeMap::new(),
         closed: BTreeSet::new(),
-        knows_state: header.is_complete,
+        knows_state,
         has_verified: false,
         commit_setup: CommitSetup::at_start(header),
         excused_names: BTreeSet::new(),
@@ -216,7 +217,7 @@ impl FlowChecker<'_, '_> {
         let may_be_wrong = spanned.step.refused.is_some();
         self.check_referenced_nodes(spanned);
 
-        if waits_for_learner(&spanned.step) {
+        if self.knows_state && waits_for_learner(&spanned.step) {
             self.since_wait = Some(self.run.after_any_action());
         }
 

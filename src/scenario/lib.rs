@@ -11,6 +11,8 @@ use replab_data::nodes::topology::Topology;
 use replab_data::work::writer::WriterPlan;
 use replab_lesson::script::ScriptFile;
 
+use crate::file::Purpose;
+
 mod characters;
 mod cluster;
 pub mod course;
@@ -173,23 +175,24 @@ pub fn parse(name: &str, text: &str) -> Result<Scenario, Diagnostics> {
 
 /// Like [`parse`], with the steps of this edition.
 pub fn parse_with(name: &str, text: &str, edition: Edition, consent: Consent) -> Result<Scenario, Diagnostics> {
-    let (lesson, diagnostics) = file::parse_scenario(name, text, edition, consent);
+    let (lesson, diagnostics) = file::parse_scenario(name, text, edition, consent, Purpose::PlayOrCheck);
     lesson.ok_or(diagnostics)
 }
 
 /// All diagnostics for a lesson, in file order, as its author gets them.
 pub fn check(name: &str, text: &str) -> Diagnostics {
-    file::parse_scenario(name, text, Edition::default(), Consent::Withheld)
-        .1
-        .for_author()
+    check_with(name, text, Consent::Withheld)
+}
+
+fn check_with(name: &str, text: &str, consent: Consent) -> Diagnostics {
+    let (_, diagnostics) = file::parse_scenario(name, text, Edition::default(), consent, Purpose::PlayOrCheck);
+    diagnostics.for_author()
 }
 
 /// Like [`check`], for a lesson that is found as by [`load`].
 pub fn load_and_check(name: &str, consent: Consent) -> Result<Diagnostics, LoadError> {
     let (name, text) = find_lesson_name_and_text(name)?;
-    Ok(file::parse_scenario(&name, &text, Edition::default(), consent)
-        .1
-        .for_author())
+    Ok(check_with(&name, &text, consent))
 }
 
 /// Why a lesson can't be loaded.
@@ -249,6 +252,13 @@ pub fn load_for_edition(name: &str, edition: Edition) -> Result<Scenario, LoadEr
 pub fn load_with(name: &str, edition: Edition, consent: Consent) -> Result<Scenario, LoadError> {
     let (name, text) = find_lesson_name_and_text(name)?;
     Ok(parse_with(&name, &text, edition, consent)?)
+}
+
+/// Like [`load`], for [`course::Course::read_for_listing`].
+fn load_for_listing(name: &str) -> Result<Scenario, LoadError> {
+    let (name, text) = find_lesson_name_and_text(name)?;
+    let (lesson, diagnostics) = file::parse_scenario(&name, &text, Edition::default(), Consent::Given, Purpose::List);
+    Ok(lesson.ok_or(diagnostics)?)
 }
 
 /// Former names of lessons, with the current ones: scripts and progress files may have the former.

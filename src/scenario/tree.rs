@@ -34,6 +34,8 @@ pub(crate) struct FileReader<'a> {
     malformed_tables: BTreeSet<usize>,
     /// Whether the file may run programs.
     pub allows_shell: bool,
+    /// Whether the dry run looks for commands that the lab would refuse.
+    pub validates_commands: bool,
 }
 
 impl<'a> FileReader<'a> {
@@ -46,6 +48,7 @@ impl<'a> FileReader<'a> {
             error_count: 0,
             malformed_tables: BTreeSet::new(),
             allows_shell: false,
+            validates_commands: true,
         }
     }
 

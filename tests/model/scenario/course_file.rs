@@ -21,6 +21,14 @@ fn every_shipped_lesson_is_in_one_part_under_its_own_number() {
 }
 
 #[test]
+fn a_listed_lesson_equals_the_one_that_is_played() {
+    for (lesson, listed) in BUILT_IN.lessons.iter().zip(BUILT_IN.read_for_listing().unwrap()) {
+        let played = replab_scenario::load(&lesson.source).unwrap();
+        assert!(listed == played, "{}", lesson.name);
+    }
+}
+
+#[test]
 fn the_stages_take_about_two_and_three_hours_and_the_lecture_ninety_minutes() {
     let minutes = |source: &String| replab_scenario::load(source).unwrap().minutes.unwrap();
     for (stage, expected) in BUILT_IN.stages.iter().zip([90..=135, 150..=190]) {
@@ -102,6 +110,17 @@ fn folder(lessons: &[&str], course: &str) -> TempDir {
 
 fn one_part(head: &str, lessons: &str) -> String {
     format!("title = 'T'\n{head}\n[[part]]\ntitle = 'P'\nlessons = [{lessons}]\n")
+}
+
+#[test]
+fn listing_reports_a_refused_command_in_a_teachers_lesson() {
+    let dir = folder(&["a.toml"], &one_part("", "'a.toml'"));
+    let course = Course::open(dir.path()).unwrap();
+    for (command, is_valid) in [("stop p", true), ("start p", false)] {
+        let lesson = format!("title = 'A'\nsummary = 'B'\n[[step]]\ndo = '{command}'\n");
+        fs::write(dir.path().join("a.toml"), lesson).unwrap();
+        assert_eq!(course.read_for_listing().is_ok(), is_valid, "{command}");
+    }
 }
 
 #[test]
