@@ -318,7 +318,8 @@ async fn stopped_primary_with_older_data_is_not_started(mut harness: Harness) {
 
 async fn standby_that_is_stuck_after_deleted_wal_gets_a_next_step(mut harness: Harness) {
     let delete = "shell p rm $PGDATA/pg_wal/0*; pg_ctl restart; true";
-    play(&mut harness, run(&[delete, "failover"])).await;
+    // Without its WAL, p can't be started for a dump, and the lab never advises giving up rows.
+    play(&mut harness, run(&[delete, "failover", "discard p"])).await;
     follow_advice(&mut harness, Means::Lab).await;
     harness.close().await;
 }
