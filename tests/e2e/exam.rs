@@ -11,12 +11,13 @@ use crate::support::terminal::{DEADLINE, Terminal};
 
 /// Three connections, each kept for as long as its server keeps it.
 const BAD_POOL: &str = r#"for _ in 1 2 3; do sh "$SHOP" "$DATABASE_URL" & done; wait"#;
-/// Asks all hosts, gives up in time, repeats an order until it is in, and reads from the standby.
+/// Asks all hosts, gives up in time, repeats an order until it is in, and reads from the standby. During a cut,
+/// each attempt first waits two seconds for the old primary, and on a busy machine the rest takes longer than that.
 const GOOD: &str = r#"
     all="postgresql://$REPLAB_HOSTS/lab?target_session_attrs=read-write&connect_timeout=2"
     while :; do timeout 2 psql -X "postgresql://$REPLAB_STANDBY/lab" -c 'TABLE keyed'; sleep 0.1; done &
     n=0; while n=$((n + 1)); do
-        until timeout 4 psql -X "$all" -c BEGIN -c "INSERT INTO keyed VALUES ($n) ON CONFLICT DO NOTHING" -c COMMIT; do sleep 0.1; done
+        until timeout 10 psql -X "$all" -c BEGIN -c "INSERT INTO keyed VALUES ($n) ON CONFLICT DO NOTHING" -c COMMIT; do sleep 0.1; done
         sleep 0.1
     done"#;
 /// Repeats an order without a key, and notes what plain SQL says of that.
