@@ -129,8 +129,8 @@ const LABS_FOR_OWN_TABLES: [(&str, Shape, bool); 10] = [
 /// One test for each of the usual seeds, or for each seed in `REPLAB_WALK_SEEDS`.
 pub fn generate() -> Vec<Test> {
     let usual_tier = |seed| match seed {
-        0..3 => Tier::Short,
-        3..10 | 1_000..1_004 | 2_000..2_005 | 3_000..3_005 => Tier::Extended,
+        0..2 => Tier::Short,
+        2..10 | 1_000..1_004 | 2_000..2_005 | 3_000..3_005 => Tier::Extended,
         _ => Tier::Nightly,
     };
     let seeds: Vec<(u64, Tier)> = match std::env::var("REPLAB_WALK_SEEDS") {

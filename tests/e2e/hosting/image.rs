@@ -83,7 +83,7 @@ fn unknown_user_plays_in_a_small_home() {
     assert!(message.lines().next().unwrap().contains("MB are free"), "{message}");
 }
 
-#[lab_test(short)]
+#[lab_test(extended)]
 fn hand_in_reaches_a_folder_of_the_students_own_machine() {
     let Some((env, image)) = env_and_image("lab") else {
         return;

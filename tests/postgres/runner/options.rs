@@ -98,10 +98,10 @@ impl Options {
     }
 
     fn includes(&self, test: &Test, changed_files: &[String]) -> bool {
-        let side_subject = SideSubject::of(test);
-        let has_changed = side_subject.is_some_and(|subject| subject.has_any_file(changed_files));
+        let side_subjects = SideSubject::all_of(test);
+        let has_changed = side_subjects.iter().any(|subject| subject.has_any_file(changed_files));
         let is_left_to_the_night =
-            side_subject.is_some() && self.extended && !self.all_combinations && self.libtest.filter.is_none();
+            !side_subjects.is_empty() && self.extended && !self.all_combinations && self.libtest.filter.is_none();
         let is_in_suite = self.tiers().contains(&test.declaration.tier) && !is_left_to_the_night;
         is_in_suite || has_changed || self.adds(test)
     }

@@ -61,7 +61,10 @@ fn options_select_their_tiers() {
 #[lab_test(ci)]
 fn a_side_subject_runs_when_it_is_named_or_has_changed() {
     let select = |command_line: &str, changed: &str| {
-        let samples = [("e2e::eject::long", Tier::Extended), ("e2e::eject::brief", Tier::Short)];
+        let samples = [
+            ("e2e::eject::under_patroni", Tier::Extended),
+            ("e2e::eject::brief", Tier::Short),
+        ];
         let tests = samples.map(|(name, tier)| Test::new(name.to_owned(), Declaration::of(tier), || {}));
         let options = Options::parse_from(["postgres"].into_iter().chain(command_line.split_whitespace()));
         options
@@ -74,6 +77,7 @@ fn a_side_subject_runs_when_it_is_named_or_has_changed() {
         ("--extended", "README.md", 1),
         ("--extended", "src/exam/tap.rs", 1),
         ("--extended", "src/app/eject/plan.rs", 2),
+        ("--extended", "src/drive/patroni.rs", 2),
         ("--short", "assets/eject/start.sh", 2),
         ("--short --add eject::", "README.md", 2),
         ("--extended eject::", "README.md", 2),

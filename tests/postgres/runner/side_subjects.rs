@@ -9,13 +9,13 @@ use super::{Test, Tier};
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 pub struct SideSubject {
-    /// Its tests' names begin with one of these.
+    /// Its tests' names contain one of these.
     tests: &'static [&'static str],
     /// The paths of its files begin with one of these.
     files: &'static [&'static str],
 }
 
-const SIDE_SUBJECTS: [SideSubject; 7] = [
+const SIDE_SUBJECTS: [SideSubject; 9] = [
     SideSubject {
         tests: &["e2e::hosting::", "lesson/image/"],
         files: &[
@@ -26,7 +26,13 @@ const SIDE_SUBJECTS: [SideSubject; 7] = [
         ],
     },
     SideSubject {
-        tests: &["e2e::engines::", "e2e::virtual_machines::", "engine/", "vm/"],
+        tests: &[
+            "e2e::engines::",
+            "e2e::virtual_machines::",
+            "engine/docker",
+            "engine/podman",
+            "vm/",
+        ],
         files: &[
             "src/runtime/docker",
             "tests/e2e/engines",
@@ -68,7 +74,7 @@ const SIDE_SUBJECTS: [SideSubject; 7] = [
         ],
     },
     SideSubject {
-        tests: &["chaos/patroni", "e2e::patroni::", "lesson/patroni", "patroni::"],
+        tests: &["patroni"],
         files: &[
             "assets/patroni-requirements.txt",
             "src/chaos/patroni",
@@ -85,14 +91,51 @@ const SIDE_SUBJECTS: [SideSubject; 7] = [
             "tests/postgres/patroni",
         ],
     },
+    // The other tests use the installed version as processes, and 18 in containers.
+    SideSubject {
+        tests: &[
+            "docker-17",
+            "docker-19",
+            "docker_15",
+            "docker_17",
+            "docker_19",
+            "_of_17",
+            "_of_19",
+            "_on_17",
+            "_on_19",
+        ],
+        files: &[
+            "assets/image",
+            "src/data/settings",
+            "src/observe/wal",
+            "src/pg/sql",
+            "src/pg/versions",
+            "src/pg/wal_stream",
+        ],
+    },
+    // `cargo test` has the pinned recordings of each release.
+    SideSubject {
+        tests: &["history::"],
+        files: &[
+            "src/cluster/decisions",
+            "src/cluster/old_rules",
+            "src/lab",
+            "src/lesson",
+            "src/recording",
+            "tests/postgres/history",
+            "tests/recordings/history.txt",
+        ],
+    },
 ];
 
 impl SideSubject {
-    /// None if the test belongs to no side subject, or to another tier.
-    pub fn of(test: &Test) -> Option<&'static Self> {
-        let has_test = |subject: &&Self| subject.tests.iter().any(|prefix| test.name.starts_with(prefix));
-        let subject = SIDE_SUBJECTS.iter().find(has_test);
-        subject.filter(|_| test.declaration.tier == Tier::Extended)
+    /// The subjects that a test belongs to. Only those of the `extended` tier have any.
+    pub fn all_of(test: &Test) -> Vec<&'static Self> {
+        if test.declaration.tier != Tier::Extended {
+            return Vec::new();
+        }
+        let has_test = |subject: &&Self| subject.tests.iter().any(|filter| test.name.contains(filter));
+        SIDE_SUBJECTS.iter().filter(has_test).collect()
     }
 
     pub fn has_any_file(&self, paths: &[String]) -> bool {
@@ -132,8 +175,8 @@ fn side_subjects_name_files_and_tests_that_exist() {
             let path = Path::new(ROOT).join(prefix);
             assert!(path.exists() || path.with_extension("rs").exists(), "{prefix}");
         }
-        for prefix in subject.tests {
-            assert!(tests.iter().any(|test| test.name.starts_with(prefix)), "{prefix}");
+        for filter in subject.tests {
+            assert!(tests.iter().any(|test| test.name.contains(filter)), "{filter}");
         }
     }
 }
