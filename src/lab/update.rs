@@ -18,6 +18,7 @@ use replab_data::tone::Tone;
 use replab_data::work::comparison;
 use replab_data::{OpId, Stamp};
 use replab_lesson::playing;
+use replab_lesson::policy::PlaybackPosition;
 use replab_lesson::script::Script;
 
 use crate::Lab;
@@ -60,6 +61,7 @@ pub fn apply(lab: &mut Lab, at: Stamp, msg: Msg, recorded: Option<Vec<Decision>>
         lab.edit_lesson(|lesson| lesson.revise(revision, at));
     }
     let scores_before = follow::scores_of(lab);
+    let position_before = lab.lesson.as_ref().map(PlaybackPosition::of);
     let rate = MessageRate::of(&msg);
 
     let mut submitted = None;
@@ -69,7 +71,10 @@ pub fn apply(lab: &mut Lab, at: Stamp, msg: Msg, recorded: Option<Vec<Decision>>
     }
     let effects = derive::follow_changes(lab, rate, effects);
     follow::decide_scores(lab, scores_before);
-    lab.update_lesson_policy();
+    let has_lesson_moved = lab.lesson.as_ref().map(PlaybackPosition::of) != position_before;
+    if rate == MessageRate::Rare || has_lesson_moved || lab.shared.lesson.was_asked_why {
+        lab.update_lesson_policy();
+    }
 
     Applied {
         effects,

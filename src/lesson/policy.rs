@@ -2,9 +2,32 @@
 
 use replab_cluster::Shared;
 use replab_cluster::lesson_policy::{AllowedCommands, Disclosure, LessonPolicy};
+use replab_data::Stamp;
 use replab_data::experiment::Experiment;
 
-use crate::script::Script;
+use crate::script::{RepairTest, Script, StepProgress};
+
+/// All that the policy depends on, and that changes while a lesson plays by itself. It is much cheaper to compare than
+/// the policy is to derive, because that searches the steps.
+#[derive(PartialEq)]
+pub struct PlaybackPosition {
+    step: usize,
+    progress: StepProgress,
+    test: RepairTest,
+    action_started_at: Stamp,
+}
+
+impl PlaybackPosition {
+    pub fn of(lesson: &Script) -> Self {
+        let playback = &lesson.playback;
+        Self {
+            step: playback.at,
+            progress: playback.progress.clone(),
+            test: RepairTest::clone(&playback.goal.test),
+            action_started_at: playback.action_started_at,
+        }
+    }
+}
 
 /// Brings the cluster's [`LessonPolicy`] up to date. If the learner has asked `why` since the last call, the lesson
 /// counts that as a hint first.

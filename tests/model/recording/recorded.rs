@@ -44,9 +44,17 @@ fn replay(recording: &[u8]) -> (Lab, Vec<String>) {
     let mut actions = Vec::new();
     for entry in entries(recording) {
         actions.extend(entry.apply_to(&mut lab).effects.iter().filter_map(action_of));
+        assert_policy_is_current(&mut lab);
     }
     assert_eq!(lab.shared.drifted_at, None);
     (lab, actions)
+}
+
+/// After most messages, the lab doesn't derive the lesson's policy again.
+fn assert_policy_is_current(lab: &mut Lab) {
+    let kept = lab.shared.lesson.clone();
+    lab.edit_lesson(|_| ());
+    assert_eq!(kept, lab.shared.lesson);
 }
 
 /// What comes of a recording.
